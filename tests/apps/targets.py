@@ -13,7 +13,7 @@ from pathlib import Path
 
 import psycopg2
 
-PATIENCE = 180
+PATIENCE = int(os.environ.get("MTM_TEST_TIMEOUT") or 180)
 FIRST_PORT = int(os.environ["MTM_TEST_PORT"])
 CONSISTENCY = os.environ.get("CONSISTENCY") or "standard"
 NODES = (1, 2, 3)

@@ -8,7 +8,7 @@ use BenchCpu qw(process_usage);
 use BenchSystems qw(ask);
 use Exporter 'import';
 use List::Util qw(max sum0);
-use MtmCluster qw(poll_until);
+use MtmCluster qw($TIMEOUT poll_until);
 use MtmFlushes qw(server_processes);
 use Time::HiRes qw(time);
 
@@ -54,13 +54,13 @@ sub apply_backlog
 	my %before = usage($cluster, $node);
 	my ($began, $mb, %cpu) = (time, 0);
 	resume_appliers($cluster->uri($node));
-	poll_until(600, sub {
+	poll_until(sub {
 		my $applied = ask($cluster->uri($node), 'SELECT mtm.applied_index()');
 		my %now = usage($cluster, $node);
 		$cpu{$_} = $now{$_}{cpu} - ($before{$_}{cpu} // 0) for keys %now;
 		$mb = max($mb, map { $_->{mb} } values %now);
 		return $applied >= $index;
-	}) or die "node $node does not catch up\n";
+	}, 4 * $TIMEOUT) or die "node $node does not catch up\n";
 	return { seconds => time - $began, total => sum0(values %cpu), busiest => max(values %cpu), mb => $mb };
 }
 

@@ -34,7 +34,7 @@ sub new
 	# The relay exits when this pipe is closed
 	open my $commands, '|-', @priority, $program, join(',', @ports), ADDRESS . '=127.0.0.1' or die "$program: $!\n";
 	$commands->autoflush(1);
-	poll_until(10, sub { IO::Socket::INET->new(PeerAddr => ADDRESS, PeerPort => $ports[-1]) }) or die "the relay does not listen\n";
+	poll_until(sub { IO::Socket::INET->new(PeerAddr => ADDRESS, PeerPort => $ports[-1]) }) or die "the relay does not listen\n";
 	return bless { commands => $commands }, $class;
 }
 

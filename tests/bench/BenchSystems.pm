@@ -41,7 +41,7 @@ sub settle_cluster
 		: sprintf("SELECT mtm.wait_for(%s, '1 s')", max(map { ask($_, 'SELECT mtm.applied_index()') } @uris));
 	for my $uri (@uris)
 	{
-		poll_until(300, sub { ask($uri, $wait) eq 't' }) or die "a node does not follow\n";
+		poll_until(sub { ask($uri, $wait) eq 't' }, 2 * $TIMEOUT) or die "a node does not follow\n";
 	}
 	return;
 }
@@ -58,7 +58,7 @@ sub delay_links
 	# Only a restart ends all direct links
 	$cluster->stop;
 	$cluster->start;
-	$cluster->wait_online(60) or die "the nodes do not reach each other through the relay\n";
+	$cluster->wait_online or die "the nodes do not reach each other through the relay\n";
 	$relay->set_round_trip($round_trip_ms);
 	return $relay;
 }
@@ -118,7 +118,7 @@ sub settle_standbys
 	my $lsn = ask($primary->uri, 'SELECT pg_current_wal_flush_lsn()');
 	for my $uri (map { $_->uri } @standbys)
 	{
-		poll_until(300, sub { ask($uri, "SELECT pg_last_wal_replay_lsn() >= '$lsn'") eq 't' }) or die "a standby does not catch up\n";
+		poll_until(sub { ask($uri, "SELECT pg_last_wal_replay_lsn() >= '$lsn'") eq 't' }, 2 * $TIMEOUT) or die "a standby does not catch up\n";
 	}
 	return;
 }

@@ -30,7 +30,6 @@ use constant ORDERS => 'CREATE TABLE orders (id bigserial PRIMARY KEY, account i
 
 my %options;
 GetOptions(\%options, 'seconds=i', 'changes=i') && keys %options == 1 or die "usage: away.pl --seconds N | --changes N\n";
-alarm 0;
 $| = 1;
 
 sub tell_that { my ($format, @values) = @_; return note(strftime('%H:%M:%S ', localtime), sprintf $format, @values); }
@@ -148,7 +147,7 @@ my $began = time;
 let_nodes_in('trust');
 $c->query($_, 'SELECT mtm.wait_for_others(mtm.journal_position())') for $c->nodes;
 tell_that('merged in %d s, with %d conflicts', time - $began, $c->query(1, 'SELECT count(*) FROM mtm.conflict_history'));
-ok(poll_until(120, sub { all { journal_mb($_) < SMALL_MB } $c->nodes }), 'the journals shrink');
+ok(poll_until(sub { all { journal_mb($_) < SMALL_MB } $c->nodes }), 'the journals shrink');
 tell_sizes($_) for $c->nodes;
 for my $table (qw(pgbench_accounts pgbench_history orders))
 {

@@ -21,7 +21,6 @@ use Time::HiRes qw(sleep time);
 
 my %options = (transactions => 8000, rounds => 5);
 GetOptions(\%options, 'transactions=i', 'rounds=i', 'previous=s', 'cold') or die "usage: see the beginning of $0\n";
-alarm 0;
 
 sub cluster
 {

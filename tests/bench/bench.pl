@@ -68,7 +68,6 @@ GetOptions(\%options, 'seconds=f', 'rounds=i', 'scale=i', 'cells=s', 'flushes!',
 	'round-trip=f', 'turn=f') or die "usage: see the beginning of $0\n";
 die "--bare needs the cell insert:1\n" if $options{bare} && !grep { $_ eq 'insert:1' } split /,/, $options{cells};
 die "--bare needs --round-trip 0\n" if $options{bare} && $options{'round-trip'} > 0;
-alarm 0;
 
 my @settings = ('shared_buffers = 256MB', 'max_wal_size = 8GB', 'checkpoint_timeout = 1d', 'max_connections = 100',
 	'autovacuum = on');
@@ -281,7 +280,7 @@ sub start_clients
 	}
 	for my $place (@places)
 	{
-		poll_until(60, sub { ask($place->{uri}, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'") >= $place->{clients} })
+		poll_until(sub { ask($place->{uri}, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgbench'") >= $place->{clients} })
 			or die "$name: pgbench does not connect\n";
 	}
 	sleep MEASURED_S;

@@ -30,9 +30,6 @@ use MtmServer qw(pg_program);
 use POSIX qw(strftime sysconf _SC_CLK_TCK);
 use Time::HiRes qw(sleep time);
 
-# It takes as long as its arguments ask for
-alarm 0;
-
 my %options = (changes => 1_000_000, rows => '1,10', clients => 4, reference => 5, perf => undef, set => []);
 GetOptions(\%options, 'changes=i', 'rows=s', 'clients=i', 'reference=f', 'perf=s', 'set=s@')
 	or die "usage: catchup.pl [--changes N] [--rows N,...] [--clients N] [--reference S] [--perf FILE] [--set NAME=VALUE]...\n";

@@ -28,7 +28,6 @@ use constant { CLIENTS => 16, LEADER => 1, SERIAL => 2, PARALLEL => 3 };
 my %options = (seconds => 5, backlog => 25, rounds => 3, 'round-trip' => 1);
 GetOptions(\%options, 'seconds=i', 'backlog=i', 'rounds=i', 'round-trip=f', 'pgbin=s') && !@ARGV or die "usage: see the beginning of $0\n";
 $options{$_} > 0 or die "--$_ must be at least 1\n" for qw(seconds backlog rounds);
-alarm 0;
 
 progress('creating the servers');
 my $system = cluster($options{'round-trip'}, pgbin => $options{pgbin},

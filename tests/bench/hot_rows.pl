@@ -30,7 +30,6 @@ my $WARM_UP = 1500;
 my %options = (rows => '0,100', seconds => 5);
 GetOptions(\%options, 'rows=s', 'seconds=f') && $options{rows} =~ /^\d+(,\d+)*$/ && $options{seconds} > 0
   or die "usage: see the beginning of $0\n";
-alarm 0;
 
 my $dir = short_tempdir();
 chmod 0755, $dir;
@@ -65,7 +64,7 @@ $c->stop(3);
 	local @ENV{qw(LD_PRELOAD SLOW_CLOCK)} = ("$dir/clock.so", "$dir/clock");
 	$c->start(3);
 }
-$c->wait_online(120) or die "node 3 does not return\n";
+$c->wait_online or die "node 3 does not return\n";
 my $observer = $c->relaxed_session(3);
 my $slow = $c->data_directory(3) . '/slow';
 my $applier = $c->worker_pid(3, 'applier');
@@ -102,10 +101,10 @@ sub measure
 	write_file('>', $slow, '');
 	kill 'CONT', $applier;
 	# With a slow clock, the applier would take long to notice that it needs workers
-	poll_until(60, sub { (workers('count(last_index)'))[0] >= $WORKERS / 2 }) or die "the workers do not start\n";
+	poll_until(sub { (workers('count(last_index)'))[0] >= $WORKERS / 2 }) or die "the workers do not start\n";
 	write_file('+<', "$dir/clock", pack('q', clock_gettime(CLOCK_MONOTONIC) * 1e9));
 	my $warm = applied() + $WARM_UP;
-	poll_until(120, sub { applied() >= $warm }) or die "node 3 makes no progress\n";
+	poll_until(sub { applied() >= $warm }) or die "node 3 makes no progress\n";
 
 	my @before = workers('sum(transactions), sum(commits)');
 	for (my $end = time + $options{seconds}; time < $end; sleep rand 0.04)
@@ -118,7 +117,7 @@ sub measure
 	unlink $slow or die "$slow: $!";
 	write_file('+<', "$dir/clock", pack('q', 0));
 	# The node has gone offline if its applier was paused for long
-	$c->wait_online(120) or die "node 3 does not return\n";
+	$c->wait_online or die "node 3 does not return\n";
 	$c->sync;
 	return (sum(@busy) / @busy, ($after[0] - $before[0]) / ($after[1] - $before[1]));
 }

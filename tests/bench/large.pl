@@ -28,9 +28,6 @@ use MtmFlushes qw(server_processes);
 use MtmSmall;
 use Time::HiRes qw(sleep time);
 
-# It takes as long as its arguments ask for
-alarm 0;
-
 my %options = (rows => 1_000_000, width => 60, update => 0, rewrite => 0, random => 0, set => []);
 GetOptions(\%options, 'rows=i', 'width=i', 'update', 'rewrite=i', 'random', 'set=s@')
 	or die "usage: large.pl [--rows N] [--width BYTES] [--update] [--rewrite N] [--random] [--set NAME=VALUE]...\n";

@@ -31,7 +31,6 @@ use constant IDLE_TOGETHER => 500;
 
 my %options = (seconds => 3, only => 'rows,transactions,tables,connections,nodes');
 GetOptions(\%options, 'seconds=f', 'only=s') or die "usage: see the beginning of $0\n";
-alarm 0;
 my %only = map { $_ => 1 } split /,/, $options{only};
 my $files = File::Temp->newdir;
 my @settings = qw(shared_buffers=256MB max_wal_size=4GB checkpoint_timeout=30min max_connections=1100);
@@ -59,7 +58,7 @@ sub new_cluster
 	if ($nodes == 1)
 	{
 		$c->stop(2);
-		poll_until(30, sub { $c->status_of(1) eq 'isolated' }) or die "node 2 is not missed\n";
+		poll_until(sub { $c->status_of(1) eq 'isolated' }) or die "node 2 is not missed\n";
 		my ($code, $text) = $c->command('cluster', 'force-quorum', '-d', $c->uri(1), '--yes');
 		die $text if $code != 0;
 	}
@@ -74,7 +73,7 @@ my $three = new_cluster(3);
 sub run
 {
 	my ($system, $sql) = @_;
-	my $error = $system->{session}->state($sql, 3600);
+	my $error = $system->{session}->state($sql, 20 * $TIMEOUT);
 	die "$sql: $error\n" if $error ne '';
 	return;
 }
@@ -236,7 +235,7 @@ sub open_connections
 		my $pid = open my $out, '-|', pg_program('pgbench'), '-n', '-c', $more, '-t', 1, '-f', write_script('idle', '\sleep 1800 s'),
 			$system->{uri} or die "pgbench: $!";
 		$idle{$pid} = $out;
-		poll_until(60, sub { $open->() >= $have + $more }) or die "pgbench does not connect\n";
+		poll_until(sub { $open->() >= $have + $more }) or die "pgbench does not connect\n";
 	}
 	return;
 }

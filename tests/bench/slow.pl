@@ -50,7 +50,6 @@ GetOptions(\%options, 'only=s', 'systems=s', 'previous=s', 'seconds=i') && !@ARG
 @kinds = grep { $options{only} =~ /$_->{name}/ } @kinds;
 my @names = $options{systems} ? split /,/, $options{systems} : (qw(standbys standard relaxed), $options{previous} ? 'previous-standard' : ());
 die "--systems $options{systems} needs --previous\n" if !$options{previous} && grep { /^previous-/ } @names;
-alarm 0;
 
 # --- the library ---------------------------------------------------------
 

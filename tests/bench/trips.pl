@@ -60,7 +60,6 @@ $options{'round-trip'} > 0 or die "--round-trip must be greater than 0\n";
 my %by_name = map { $_->{name} => $_ } @operations;
 @operations = map { $by_name{$_} // die "unknown operation $_\n" } split /,/, $options{only};
 my $round_trip_s = $options{'round-trip'} / 1000;
-alarm 0;
 
 # --- other clients -------------------------------------------------------
 

@@ -21,7 +21,6 @@ use constant BATCH_ROWS => 100_000;
 
 my %options = (mb => 1024, rounds => 3, tables => 500, mode => 'synchronous', differing => 1);
 GetOptions(\%options, 'mb=i', 'rounds=i', 'tables=i', 'mode=s', 'differing!') or die "usage: see the beginning of $0\n";
-alarm 0;
 $| = 1;
 
 my $c = MtmCluster->new(cluster => 'relaxed', mode => $options{mode}, set => [qw(shared_buffers=256MB)]);

@@ -58,7 +58,6 @@ sub schemas { my (@names) = @_; return uniq(map { s/:spread$//r } @names); }
 # CPU time says nothing about work that consists of sleeping, and reads leave no backlog
 my @cpu_bound = grep { !/^(?:sleepy|shop)$|:spread$/ } @workloads;
 my $deadline = time + $options{budget};
-alarm 0;
 
 # --- the systems ---------------------------------------------------------
 
@@ -119,7 +118,7 @@ sub measure_throughput
 	}
 
 	# The next workload must not inherit the rate to which this one was throttled
-	poll_until(60, sub { !grep { ask($system{$_}{writer}, 'SELECT count(throttled_by) FROM mtm.stat_throttle') > 0 } @clusters })
+	poll_until(sub { !grep { ask($system{$_}{writer}, 'SELECT count(throttled_by) FROM mtm.stat_throttle') > 0 } @clusters })
 		or die "the writers are still throttled\n";
 	$result{to_previous} = $result{"$levels[0]_tps"} / $result{previous_tps} if $compare{$workload};
 	return (%result, map { ("${_}_to_physical" => $result{"${_}_tps"} / $result{physical_tps}) } @levels);
@@ -138,7 +137,7 @@ sub write_backlog
 	run_clients($levels[0], $workload, $options{backlog});
 
 	# A backend's time counts once the postmaster has reaped it.  Until then, one that has exited has no title.
-	poll_until(60, sub {
+	poll_until(sub {
 		my $titles = server_processes($directory);
 		return !grep { !exists $others->{$_} && $titles->{$_} !~ /multimaster/ } keys %$titles;
 	}) or die "the backends of pgbench do not exit\n";

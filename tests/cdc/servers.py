@@ -12,9 +12,8 @@ import psycopg2
 
 sys.path.append(str(Path(__file__).resolve().parent / "../apps"))
 import targets
-from targets import FIRST_PORT, NODES, mtm, run
+from targets import FIRST_PORT, NODES, PATIENCE, mtm, run
 
-PATIENCE = int(os.environ.get("PATIENCE") or 60)
 DATABASE = "shop"
 
 
@@ -97,7 +96,7 @@ class Cluster(targets.Cluster):
         kind = ["--standard"]
         if "--standard" not in mtm("help", "sandbox", "create").stdout:
             kind = ["--consistency=strict", "--all-databases", "--set=multimaster.failover_slots=on"]
-        mtm("sandbox", "create", self.data, *kind, "--proxy", "--port", FIRST_PORT, "--timeout", targets.PATIENCE,
+        mtm("sandbox", "create", self.data, *kind, "--proxy", "--port", FIRST_PORT, "--timeout", PATIENCE,
             *("--set=" + setting.replace("'", "") for setting in self.settings))
         self._wait_for_proxies()
         query(self.port, f"CREATE DATABASE {DATABASE}", "mydb")

@@ -20,7 +20,7 @@ sub offers
 		[ 'bash', '--norc', '-c',
 			"$bash\nCOMP_WORDS=($quoted); COMP_CWORD=" . scalar(@words)
 			  . "; _mtm; printf '%s\\n' \"\${COMPREPLY[\@]}\"" ],
-		'<', \undef, '>', \$out, '2>', \$err, timeout(30));
+		'<', \undef, '>', \$out, '2>', \$err, timeout($TIMEOUT));
 	is($err, '', "no complaint from bash: @words");
 	return join ' ', sort split /\n/, $out;
 }
@@ -58,7 +58,7 @@ SKIP:
 	my $script = $zsh;
 	$script =~ s/^_mtm\(\)\n.*//ms;
 	is(run([ 'zsh', '-f', '-c', "$script\nlocal reply directories; _mtm_walk sta sandbox; print -r -- \$reply" ],
-			'<', \undef, '>', \$out, timeout(30)),
+			'<', \undef, '>', \$out, timeout($TIMEOUT)),
 		1, 'zsh runs the script');
 	is(join(' ', sort split /\s+/, $out), $sandbox, 'zsh: the sub-commands');
 }

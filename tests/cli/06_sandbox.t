@@ -9,7 +9,6 @@ use Test::More;
 use Time::HiRes qw(sleep time);
 
 my $dir = scratch_name();
-my $deadline;
 
 # whoever is asked to run something must be able to be here
 chdir '/' or die;
@@ -22,7 +21,7 @@ sub sql
 
 	chomp $uri;
 	run([ 'psql', '-X', '-A', '-t', '-v', 'ON_ERROR_STOP=1', '-d', $uri, '-c', $query ],
-		'<', \undef, '>', \$out, '2>', \$err, timeout(60));
+		'<', \undef, '>', \$out, '2>', \$err, timeout($TIMEOUT));
 	chomp $out;
 	return $? == 0 ? $out : "error: $err";
 }
@@ -31,14 +30,9 @@ sub sql
 sub status_becomes
 {
 	my ($want, $name) = @_;
-	my $deadline = time() + 60;
 	my ($rc, $out);
 
-	do
-	{
-		sleep 0.2 if defined $rc;
-		($rc, $out) = mtm('sandbox', 'status', $dir, '--json');
-	} while ($rc ne $want && time() < $deadline);
+	poll_until(sub { ($rc, $out) = mtm('sandbox', 'status', $dir, '--json'); $rc eq $want });
 	is($rc, $want, $name) or diag($out);
 	return decode_json($out);
 }
@@ -134,8 +128,7 @@ like((mtm('sandbox', 'start', $dir, '2'))[2], qr/node 2: already running/, 'star
 my $client = start([ 'psql', '-X', '-d', $uris[2], '-c', 'SELECT pg_sleep(600)' ], '>', '/dev/null', '2>', '/dev/null');
 my $copy = start([ 'psql', '-X', '-d', $uris[2], '-c', "COPY (SELECT 1) TO PROGRAM 'cd / && exec setsid sleep 4711.$$'" ],
 	'>', '/dev/null', '2>', '/dev/null');
-$deadline = time() + 20;
-sleep 0.1 until `pgrep -f '^sleep 4711.$$'` || time() > $deadline;
+poll_until(sub { `pgrep -f '^sleep 4711.$$'` });
 cmp_ok(scalar(processes_in("$dir/node3")), '>=', 5, 'node 3 has a tree of processes');
 ($rc, $out, $err) = mtm('sandbox', 'kill', $dir, '3');
 is($rc, 0, 'kill') or diag($err);
@@ -171,8 +164,7 @@ mtm_ok('stop of two', 'sandbox', 'stop', $dir, $_) foreach 1, 3;
 $status = status_becomes(5, 'status without a majority');
 like($status->{summary}, qr/there is no majority/, 'and says so');
 # the node that is left needs a moment to notice
-$deadline = time() + 20;
-sleep 0.2 while (mtm('status', '-d', $uris[1]))[1] !~ /isolated/ && time() < $deadline;
+poll_until(sub { (mtm('status', '-d', $uris[1]))[1] =~ /isolated/ });
 mtm_says('mtm status of the node that is left', 5, qr/Node 2 is isolated/, 'status', '-d', $uris[1]);
 is((mtm('sandbox', 'start', $dir, '2', '--wait', '-t', '2'))[0], 7, 'waiting for a majority that is not there');
 
@@ -227,8 +219,7 @@ mtm_ok('destroy of the rest', 'sandbox', 'destroy', $broken);
 
 # interrupted
 my $half = start([ $MTM, 'sandbox', 'create', $broken, '--port', $BASE_PORT ], '>', '/dev/null', '2>', \$err);
-$deadline = time() + 20;
-sleep 0.02 until -e "$broken/node1/PG_VERSION" || time() > $deadline;
+poll_until(sub { -e "$broken/node1/PG_VERSION" });
 kill 'TERM', $half->{KIDS}[0]{PID};
 finish($half);
 is($half->full_result(0) >> 8, 7, 'interrupted: exit code');

@@ -7,7 +7,6 @@ use warnings;
 use MtmCli;
 use POSIX ();
 use Test::More;
-use Time::HiRes qw(sleep time);
 
 require 'syscall.ph';
 
@@ -31,27 +30,19 @@ sub postmaster
 	return <$f> + 0;
 }
 
-sub wait_for
-{
-	my ($what) = @_;
-	my $deadline = time() + 20;
-	sleep 0.02 until $what->() || time() > $deadline;
-	return $what->();
-}
-
 # ---- the parent of orphans, which is us, never asks for them ----
 is(syscall(SYS_prctl(), $PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0), 0, 'we are the parent of orphans');
 my ($rc, undef, $err) = mtm('sandbox', 'create', $dir, '--port', $BASE_PORT);
 is($rc, 0, 'create') or BAIL_OUT("no sandbox, no tests: $err");
 my $first = postmaster(1);
 mtm_ok('kill', 'sandbox', 'kill', $dir, '1');
-ok(wait_for(sub { state_of($first) eq 'Z' }), 'the dead postmaster stays a zombie');
+ok(poll_until(sub { state_of($first) eq 'Z' }), 'the dead postmaster stays a zombie');
 mtm_ok('start', 'sandbox', 'start', $dir, '1', '--wait');
 is(state_of($first), 'Z', 'although it still is one');
 isnt(postmaster(1), $first, 'another one runs');
 my $second = postmaster(2);
 is(kill('KILL', $second), 1, 'a postmaster is killed by somebody else');
-ok(wait_for(sub { state_of($second) eq 'Z' }), 'and stays a zombie, too');
+ok(poll_until(sub { state_of($second) eq 'Z' }), 'and stays a zombie, too');
 mtm_ok('start', 'sandbox', 'start', $dir, '2', '--wait');
 
 # ---- a main thread that has ended ----
@@ -66,9 +57,9 @@ if ($half == 0)
 	POSIX::setgid($gid) && POSIX::setuid($uid) or die "setuid: $!";
 	exec $^X, '-Mthreads', '-e', '$0 = "postgres"; require "syscall.ph"; threads->create(sub { sleep 600 })->detach; syscall(SYS_exit(), 0)' or exit 1;
 }
-ok(wait_for(sub { state_of($half) eq 'Z' && (() = glob("/proc/$half/task/*")) > 1 }), 'a process lives on in its second thread');
+ok(poll_until(sub { state_of($half) eq 'Z' && (() = glob("/proc/$half/task/*")) > 1 }), 'a process lives on in its second thread');
 mtm_ok('kill of the server to which it belongs', 'sandbox', 'kill', $dir, '3');
-ok(wait_for(sub { (() = glob("/proc/$half/task/*")) == 1 }), 'ends that thread, too');
+ok(poll_until(sub { (() = glob("/proc/$half/task/*")) == 1 }), 'ends that thread, too');
 
 # ---- node 2 runs in a container, under the path that node 3 has outside ----
 SKIP:
@@ -79,7 +70,7 @@ SKIP:
 	my $container = IPC::Run::start([ qw(unshare --mount --pid --fork --kill-child sh -ec),
 		'mount --bind "$0/node2" "$0/node3"; runuser -u postgres -- "$1" -D "$0/node3"', $dir, $program ], '>&', "$dir/contained.log");
 	my $answers = sub { system($program =~ s/postgres$/pg_isready/r, qw(-q -h 127.0.0.1 -p), $BASE_PORT + 1) >> 8 < 2 };
-	ok(wait_for($answers), 'it runs there');
+	ok(poll_until($answers), 'it runs there');
 	mtm_ok('start of its namesake', 'sandbox', 'start', $dir, '3');
 	mtm_ok('start of itself', 'sandbox', 'start', $dir, '2');
 	mtm_fails('stop by its process ID', 6, qr/runs in a container/, 'sandbox', 'stop', $dir, '2');

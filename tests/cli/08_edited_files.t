@@ -95,6 +95,6 @@ mtm_ok('a certificate', 'cert', 'issue', "$primary->{dir}/pki", 'db1', '--instal
 $primary->append_conf("ssl_cert_file = '/etc/ssl/certs/elsewhere.pem'");
 like(mtm_ok('another one', 'cert', 'rotate', "$primary->{dir}/pki", 'db1', '--install', $primary->{data}),
 	qr{changed ssl_cert_file from /etc/ssl/certs/elsewhere\.pem to server\.crt}, 'for a server with a certificate elsewhere');
-ok(wait_for(10, sub { psql_ok($local, 'SHOW ssl_cert_file') eq 'server.crt' }), 'which uses it');
+ok(poll_until(sub { psql_ok($local, 'SHOW ssl_cert_file') eq 'server.crt' }), 'which uses it');
 
 done_testing;

@@ -52,7 +52,7 @@ mtm_ok('a certificate', 'cert', 'issue', "$dir/pki", 'db1', '--install', $data);
 spew("$etc/conf.d/tls.conf", "ssl_cert_file = '/etc/ssl/certs/elsewhere.pem'\n");
 like(mtm_ok('another one', 'cert', 'rotate', "$dir/pki", 'db1', '--install', $data),
 	qr{changed ssl_cert_file from /etc/ssl/certs/elsewhere\.pem to server\.crt}, 'goes where the server looks, too');
-ok(wait_for(10, sub { psql_ok($primary->uri, 'SHOW ssl_cert_file') eq 'server.crt' }), 'and the server has read that');
+ok(poll_until(sub { psql_ok($primary->uri, 'SHOW ssl_cert_file') eq 'server.crt' }), 'and the server has read that');
 # Where the system starts it
 my $unit = (glob "$standby.mtm/*.service")[0];
 ok($unit, 'there is a unit for systemd');

@@ -13,8 +13,9 @@ use Test::More;
 use lib dirname(abs_path(__FILE__)) . '/../t';
 use MtmLogs qw(open_logs watch_logs);
 use MtmVerdict ();
+use MtmWait;
 
-our @EXPORT = qw(mtm mtm_ok mtm_says mtm_fails $MTM $BASE_PORT scratch_name);
+our @EXPORT = qw(mtm mtm_ok mtm_says mtm_fails $MTM $BASE_PORT scratch_name $TIMEOUT poll_until);
 
 our $MTM = abs_path(dirname(__FILE__) . '/../../cli/mtm');
 our $BASE_PORT = 7610;
@@ -28,7 +29,7 @@ sub mtm
 	my ($out, $err) = ('', '');
 
 	open_logs();
-	run([ $MTM, @args ], '<', \undef, '>', \$out, '2>', \$err, timeout(180));
+	run([ $MTM, @args ], '<', \undef, '>', \$out, '2>', \$err, timeout($TIMEOUT));
 	return ($? & 127 ? "signal " . ($? & 127) : $? >> 8, $out, $err);
 }
 

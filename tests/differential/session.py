@@ -1,5 +1,6 @@
 """Client sessions with a time limit, and the outcome of running statements in them."""
 
+import os
 import select
 import time
 from dataclasses import dataclass, field
@@ -10,7 +11,7 @@ from psycopg2 import extensions
 from history import Failure
 
 # Seconds after which a statement or a node is considered hung, even on a loaded machine
-PATIENCE = 120
+PATIENCE = int(os.environ.get("MTM_TEST_TIMEOUT") or 180)
 
 CONNECTION_LOST = "08006"
 

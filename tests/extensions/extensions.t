@@ -99,7 +99,7 @@ my $c = MtmCluster->new(nodes => 3, set => [ 'max_worker_processes=40', 'max_loc
 		print $f "cron.database_name = 'mydb'\n";
 	}
 	$c->start;
-	$c->wait_online(60) or die "the nodes do not come back\n";
+	$c->wait_online or die "the nodes do not come back\n";
 }
 
 my $list = $c->query(2, 'SELECT name FROM pg_available_extensions ORDER BY name');
@@ -188,6 +188,6 @@ for my $name (@names)
 	# what CASCADE has brought, and what was left by its use
 	$c->try(1, qq(DROP EXTENSION IF EXISTS "$_" CASCADE)) for split /\n/, $c->query(1, q(SELECT extname FROM pg_extension WHERE extname NOT IN ('plpgsql', 'multimaster')));
 	$ok &= is(join(' ', map { $c->status_of($_) } $c->nodes), 'online online online', "$name: no node is lost");
-	last if !$ok && !$c->wait_online(30);
+	last if !$ok && !$c->wait_online;
 }
 done_testing();

@@ -43,7 +43,7 @@ sub wait_linked
 {
 	my ($name, $connections) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return ok(poll_until(60, sub { said('connected to node') >= $connections && !grep { receivers($_) < 2 } $c->nodes }), $name);
+	return ok(poll_until(sub { said('connected to node') >= $connections && !grep { receivers($_) < 2 } $c->nodes }), $name);
 }
 
 wait_linked('all are linked', 2);
@@ -51,20 +51,20 @@ for my $cut (1 .. 2)
 {
 	my $given_up = said('nothing heard from it');
 	$c->{net}->split_into([ 1, 2 ], [3]);
-	ok(poll_until(30, sub { $c->status_of(3) eq 'isolated' }), "cut $cut: node 3 finds itself isolated");
+	ok(poll_until(sub { $c->status_of(3) eq 'isolated' }), "cut $cut: node 3 finds itself isolated");
 
 	# until the links are given up: three times the timeout
-	ok(poll_until(30, sub { said('nothing heard from it') >= $given_up + 2 }), "cut $cut: node 3 gives its links up");
+	ok(poll_until(sub { said('nothing heard from it') >= $given_up + 2 }), "cut $cut: node 3 gives its links up");
 	my $connections = said('connected to node');
 	$c->{net}->heal;
-	ok($c->wait_online(60), "cut $cut: all online again");
+	ok($c->wait_online, "cut $cut: all online again");
 	wait_linked("cut $cut: all are linked", $connections + 2);
 }
 for my $node ($c->nodes)
 {
-	ok(poll_until(30, sub { receivers($node) == 2 }), "node $node has one backend a peer") or diag(receivers($node));
+	ok(poll_until(sub { receivers($node) == 2 }), "node $node has one backend a peer") or diag(receivers($node));
 }
-ok($c->wait_online(30), 'all are online');
+ok($c->wait_online, 'all are online');
 $c->query(3, 'CREATE TABLE after_cuts (a int PRIMARY KEY)');
 $c->everywhere_is('SELECT count(*) FROM after_cuts', '0', 'and the cluster goes on');
 
@@ -78,17 +78,17 @@ $c->everywhere_is('SELECT count(*) FROM after_cuts', '0', 'and the cluster goes 
 	chmod 0644, "$c->{dir}/hosts";
 	system('mount', '--bind', "$c->{dir}/hosts", '/etc/hosts') == 0 or die 'mount failed';	# for this test alone
 	$c->home->query(1, sprintf q{SELECT mtm.alter_node(3, 'host=db3 port=5432 dbname=%s user=postgres')}, $c->home_name);
-	ok($c->wait_online(60), 'all are online with a host name');
+	ok($c->wait_online, 'all are online with a host name');
 	$c->disk($_, lookup_ms => $lookup_s * 1000) for 1, 2;
 	my $start = time;
 	$c->kill_server(3);
 	sleep 2;
-	ok(poll_until($lookup_s, sub { ($c->try($_, 'INSERT INTO after_cuts VALUES (1) ON CONFLICT DO NOTHING'))[1] eq '' }),
+	ok(poll_until(sub { ($c->try($_, 'INSERT INTO after_cuts VALUES (1) ON CONFLICT DO NOTHING'))[1] eq '' }),
 		"node $_ commits") for 1, 2;
 	in_time(time - $start, '<', $lookup_s - 5, 'while the name of the lost node is looked up');
 	$c->disk($_, lookup_ms => 0) for 1, 2;
 	$c->start_server(3);
-	ok($c->wait_online(90), 'and node 3 comes back');
+	ok($c->wait_online, 'and node 3 comes back');
 }
 
 done_testing();

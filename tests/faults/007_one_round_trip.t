@@ -39,7 +39,7 @@ sub commit_unheard
 
 	only_stalled("$leader 0");
 	$client->send("INSERT INTO t VALUES ($row)");
-	poll_until(10, sub { log_last() > $last }) or die "the leader does not get the proposal\n";
+	poll_until(sub { log_last() > $last }) or die "the leader does not get the proposal\n";
 	only_stalled("0 $leader", "$leader $third");
 	is(($client->receive)[1], '', "row $row: the follower commits");
 	is($c->query($leader, "SELECT count(*) FROM t WHERE i = $row"), '0', 'and the leader does not know');
@@ -63,8 +63,8 @@ $c->kill_server($leader);
 $c->link('reset', $leader, 0);
 $c->link('reset', 0, $leader);
 only_stalled();
-ok(poll_until(60, sub { ($c->try($third, 'SELECT count(*) FROM t'))[0] eq '2' }), 'the leader is killed: the third node gets the row');
+ok(poll_until(sub { ($c->try($third, 'SELECT count(*) FROM t'))[0] eq '2' }), 'the leader is killed: the third node gets the row');
 $c->start_server($leader);
-ok($c->wait_online(60), 'all online');
+ok($c->wait_online, 'all online');
 $c->is_identical('at the end');
 done_testing();

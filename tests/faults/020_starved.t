@@ -52,7 +52,7 @@ for (1 .. 2 * $processors)
 	}
 	push @busy, $pid;
 }
-my $summary = $c->load('set', seconds => $seconds, reconnect => undef, strict => undef, isolation => 'rc', settle => 120);
+my $summary = $c->load('set', seconds => $seconds, reconnect => undef, strict => undef, isolation => 'rc');
 CORE::kill('KILL', @busy);
 waitpid $_, 0 for @busy;
 
@@ -69,7 +69,7 @@ for my $node ($c->nodes)
 	cmp_ok($away, '<=', 1 + $seconds / 10, "starved nodes: node $node stays in service (left it $away times)");
 	in_time($summary->{nodes}[ $node - 1 ]{longest_gap_ms}, '<', $seconds * 500, "starved nodes: node $node goes on");
 }
-ok($c->wait_online(60), 'all online');
+ok($c->wait_online, 'all online');
 $c->is_identical('after a time without processor time');
 
 done_testing();

@@ -84,7 +84,7 @@ $c->disk($leader, sync_ms => STALL_MS);
 ($longest, $errors) = commit_on(STALL_MS * 0.8 / 1000, not_leader($leader));
 is($errors, '', 'the disk of the leader stalls: no error on the others');
 in_time($longest, '<', WAITED_MS, sprintf 'and none of their commits waits for it (longest %.0f ms)', $longest);
-ok(poll_until(20, sub { ($c->leader // $leader) != $leader }), 'the leadership is handed over');
+ok(poll_until(sub { ($c->leader // $leader) != $leader }), 'the leadership is handed over');
 my ($new_term, $new_away) = $c->disturbances;
 is($new_away, $away, 'no node leaves the state "online"');
 is($new_term, $term + 1, 'in one election');
@@ -159,11 +159,11 @@ $leader = $c->leader;
 $c->query($leader, $_) for 'ALTER SYSTEM SET multimaster.apply_error_timeout = 2', 'SELECT pg_reload_conf()';
 $c->disk($leader, write_errno => POSIX::ENOSPC);
 is((commit_ms($other))[1], '', 'the disk of the leader is full: the others commit');
-ok(poll_until(30, sub { ($c->try_anyway($leader, 'SELECT status_text FROM mtm.status()'))[0] =~ /stuck.*Raft log.*is full/ }),
+ok(poll_until(sub { ($c->try_anyway($leader, 'SELECT status_text FROM mtm.status()'))[0] =~ /stuck.*Raft log.*is full/ }),
 	'its status names the cause');
-ok(poll_until(30, sub { $c->query($other, "SELECT leader_id <> $leader FROM mtm.status()") eq 't' }), 'another node leads');
+ok(poll_until(sub { $c->query($other, "SELECT leader_id <> $leader FROM mtm.status()") eq 't' }), 'another node leads');
 $c->disk($leader, write_errno => 0);
-ok($c->wait_online(30), 'it returns without a restart');
+ok($c->wait_online, 'it returns without a restart');
 is($c->query($leader, 'SELECT count(*) FROM t'), $row, 'and has every acknowledged row');
 
 # That node is a follower now, and stays in touch with the leader
@@ -171,10 +171,10 @@ my $lock = 'SELECT pg_advisory_xact_lock(1); SELECT FROM t WHERE i = 1 FOR UPDAT
 my $holder = $c->session($leader, setup => [ 'BEGIN', $lock, 'INSERT INTO t VALUES (0)' ]);
 $c->disk($leader, write_errno => POSIX::ENOSPC);
 is($holder->state('COMMIT'), '08007', 'the disk of a follower is full: its client gets an answer');
-is(($c->try($other, "SET lock_timeout = '30s'; $lock"))[1], '', 'and its locks are released');
+is(($c->try($other, "SET lock_timeout = '$TIMEOUT s'; $lock"))[1], '', 'and its locks are released');
 $c->disk($leader, write_errno => 0);
-ok($c->wait_online(30), 'it returns');
-is(($c->try($leader, "SET lock_timeout = '30s'; $lock"))[1], '', 'and can take locks again');
+ok($c->wait_online, 'it returns');
+is(($c->try($leader, "SET lock_timeout = '$TIMEOUT s'; $lock"))[1], '', 'and can take locks again');
 $c->query($leader, $_) for 'ALTER SYSTEM RESET multimaster.apply_error_timeout', 'SELECT pg_reload_conf()';
 
 # --- for longer than a node may lag ----------------------------------------
@@ -182,10 +182,10 @@ $c->query($leader, $_) for 'ALTER SYSTEM RESET multimaster.apply_error_timeout',
 ($slow, $other) = not_leader($c->leader);
 $c->query($slow, $_) for map({ "ALTER SYSTEM SET multimaster.max_${_}_lag = '1s'" } qw(apply online)), 'SELECT pg_reload_conf()';
 $c->disk($slow, sync_ms => STALL_MS);
-ok(poll_until(30, sub { commit_ms($other); $c->log($slow) =~ /stops serving clients/ }), 'a node with a slow disk is left behind');
+ok(poll_until(sub { commit_ms($other); $c->log($slow) =~ /stops serving clients/ }), 'a node with a slow disk is left behind');
 $c->disk($slow, sync_ms => 0);
 
-ok($c->wait_online(30), 'all online');
+ok($c->wait_online, 'all online');
 $c->is_identical('after stalls');
 
 # --- a failed flush --------------------------------------------------------
@@ -193,11 +193,11 @@ $c->is_identical('after stalls');
 ($slow, $other) = not_leader($c->leader);
 my $worker = $c->worker_pid($slow, 'consensus');
 $c->disk($slow, sync_errno => POSIX::EIO);
-ok(poll_until(30, sub { commit_ms($other); $c->log($slow) =~ /leaves consensus/ }), 'a node whose flush fails leaves');
+ok(poll_until(sub { commit_ms($other); $c->log($slow) =~ /leaves consensus/ }), 'a node whose flush fails leaves');
 my $asleep = grep { select undef, undef, undef, 0.05; slurp("/proc/$worker/status") =~ /^State:\s*S/m } 1 .. 40;
 cmp_ok($asleep, '>', 20, 'and its worker does not spin');
 $c->disk($slow, sync_errno => 0);
 $c->stop($slow);
 $c->start($slow);
-ok($c->wait_online(30), 'it returns after a restart');
+ok($c->wait_online, 'it returns after a restart');
 done_testing();

@@ -29,7 +29,7 @@ sub marks_follow
 	$c->sync;
 	my $index = $c->query(1, 'SELECT mtm.applied_index()');
 	my $is_behind = sub { unpack('x24 Q', slurp($c->log_directory($_) . '/log/mark')) < $index };
-	return ok(poll_until(30, sub { !grep { $is_behind->() } $c->nodes }), $name);
+	return ok(poll_until(sub { !grep { $is_behind->() } $c->nodes }), $name);
 }
 
 for my $row (1, 2)
@@ -43,7 +43,7 @@ my ($follower) = grep { $_ != $leader } $c->nodes;
 my ($term, $away) = $c->disturbances;
 $c->disk($leader, mark_ms => STALL_MS);
 is(($c->try($follower, "INSERT INTO t VALUES ($_)"))[1], '', "the leader's mark stalls: commit $_ on a follower") for 3, 4;
-ok(poll_until(20, sub { $c->log($leader) =~ /handing the leadership over to node \d: the disk of this node/ }),
+ok(poll_until(sub { $c->log($leader) =~ /handing the leadership over to node \d: the disk of this node/ }),
 	'the leader hands over');
 $c->disk($leader, mark_ms => 0);
 marks_follow('its mark follows in the end');

@@ -52,7 +52,7 @@ $c->pause_server($away);
 $c->query($other, "DO 'BEGIN FOR i IN 1001 .. 4000 LOOP INSERT INTO t VALUES (i); COMMIT; END LOOP; END'");
 sleep 1.5;		# longer than heartbeat_recv_timeout, however fast that was
 $c->resume_server($away);
-ok(poll_until(30, sub { $c->log($away) =~ /node state: (?:catchup|recovery)\n.*node state: online\n(?!.*node state)/s }),
+ok(poll_until(sub { $c->log($away) =~ /node state: (?:catchup|recovery)\n.*node state: online\n(?!.*node state)/s }),
 	'a node that missed something while it stood still catches up first');
 is_deeply([ ($c->disturbances)[0] ], [ $before[0] ], 'without an election');
 $c->is_identical('after standstills');

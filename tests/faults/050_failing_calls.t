@@ -143,7 +143,7 @@ sub answer
 {
 	my ($s, $sql) = @_;
 	$s->send("$sql;\n\\echo state :SQLSTATE");
-	my (undef, $error) = $s->receive(40);
+	my (undef, $error) = $s->receive;
 	return $s->{answer} =~ /^state 00000$/m ? '' : $error;
 }
 
@@ -229,7 +229,7 @@ for my $node ($c->nodes)
 	push @wrong, "node $node: $1" while $log =~ /(PANIC:.*|server process .* was terminated by signal.*|stuck spinlock.*)/g;
 }
 is(join("\n", @wrong), '', "$n transactions; calls that failed: " . join(', ', map { "$_ $runs{$_}" } sort keys %runs));
-ok($c->wait_online(30), 'all nodes are online');
+ok($c->wait_online, 'all nodes are online');
 $c->is_identical('whatever failed');
 
 done_testing();

@@ -12,7 +12,7 @@ use File::Copy qw(copy);
 use FindBin;
 use lib "$FindBin::Bin/../t";
 
-use MtmCluster qw(expect_kills poll_until);
+use MtmCluster qw($TIMEOUT happens_within expect_kills poll_until);
 use MtmServer qw(short_tempdir);
 use Test::More;
 use Time::HiRes qw(sleep time);
@@ -107,7 +107,7 @@ my %session;
 sub writer
 {
 	my ($node) = @_;
-	poll_until(60, sub { $session{$node} //= eval { MtmSession->new($c->uri($node) . ' application_name=writer') } })
+	poll_until(sub { $session{$node} //= eval { MtmSession->new($c->uri($node) . ' application_name=writer') } })
 		or die "node $node lets nobody in: $@";
 	return $session{$node};
 }
@@ -179,19 +179,19 @@ sub kill_at
 	my $killed = sub { return (passed($node))[0] > $before };
 	arm($node, $role, $number, $at);
 	# some are passed only once a second, and then not each time
-	my $deadline = time + 30;
+	my $deadline = time + $TIMEOUT;
 	for (my $try = 1; $try <= 10 || time < $deadline; $try++)
 	{
 		# in turns: a commit that does not wait for the disk passes no flush
 		my @got = round(($at + $try - 1) % 2);
-		poll_until(5, sub { $killed->() || (has_all(1, @got) && has_all(2, @got)) });
+		happens_within(5, sub { $killed->() || (has_all(1, @got) && has_all(2, @got)) });
 		last if $killed->();
 	}
 	return push @wrong, "node $node was never killed at $name $at" unless $killed->();
 	my $lost = delete $session{$node};
 	$lost->close if $lost;
-	poll_until(60, sub { ($c->try($node, 'SELECT 1'))[0] eq '1' }) or push @wrong, "node $node does not come back after $name $at";
-	poll_until(60, \&is_same) or push @wrong, "the nodes differ after node $node was killed at $name $at";
+	poll_until(sub { ($c->try($node, 'SELECT 1'))[0] eq '1' }) or push @wrong, "node $node does not come back after $name $at";
+	poll_until(\&is_same) or push @wrong, "the nodes differ after node $node was killed at $name $at";
 	my %there = map { $_ => 1 } split /\n/, ($c->try($node, 'SELECT n FROM marks'))[0];
 	my $missing = join ',', grep { !$there{$_} } sort keys %acknowledged;
 	push @wrong, "lost after node $node was killed at $name $at: $missing" if $missing ne '';
@@ -200,10 +200,10 @@ sub kill_at
 
 # What a round passes
 round(0);
-poll_until(60, \&is_same) or die 'the nodes differ before anybody was killed';
+poll_until(\&is_same) or die 'the nodes differ before anybody was killed';
 arm($_, 0, 0, 0) for 1, 2;
 round(0);
-poll_until(60, \&is_same) or die 'the nodes differ before anybody was killed';
+poll_until(\&is_same) or die 'the nodes differ before anybody was killed';
 my @points;
 for my $node (1, 2)
 {

@@ -26,27 +26,27 @@ $c->query(1, 'CREATE TABLE t (i int PRIMARY KEY)');
 $c->sync;
 
 $c->kill_server(2);
-poll_until(30, sub { $c->query(1, 'SELECT connected FROM mtm.nodes() WHERE NOT is_self') eq 'f' }) or die 'node 2 is not missed';
+poll_until(sub { $c->query(1, 'SELECT connected FROM mtm.nodes() WHERE NOT is_self') eq 'f' }) or die 'node 2 is not missed';
 $c->clock(1, -3600);
 $c->start_server(2);
-$c->wait_online(60) or die 'node 2 does not start';
+$c->wait_online or die 'node 2 does not start';
 $c->query($_, "INSERT INTO t VALUES ($_)") for $c->nodes;
-ok(poll_until(30, sub { $c->query($_, 'SELECT count(*) FROM t') == 2 }), "node $_ connects, and gets the other's row") for $c->nodes;
+ok(poll_until(sub { $c->query($_, 'SELECT count(*) FROM t') == 2 }), "node $_ connects, and gets the other's row") for $c->nodes;
 
 my $written = $c->query(1, 'SELECT max(version) FROM mtm.journal1');
-ok(poll_until(30, sub { $c->query(1, "SELECT upto >= $written FROM mtm.progress WHERE node = 0") eq 't' }), 'the horizon moves on');
+ok(poll_until(sub { $c->query(1, "SELECT upto >= $written FROM mtm.progress WHERE node = 0") eq 't' }), 'the horizon moves on');
 
 my $waiter = $c->session(1);
 $waiter->send("SELECT mtm.wait_for_node(2, 9223372036854775807, '3s')");
 $c->wait_until_waits($waiter, 'wait_event IS NOT NULL');
 $c->clock(1, -7200);
-is(eval { ($waiter->receive(30))[0] } // $@, 'f', 'a wait for another node ends at its timeout');
+is(eval { ($waiter->receive)[0] } // $@, 'f', 'a wait for another node ends at its timeout');
 
 $c->destroy;
 
 # ---- synchronous: the applier takes a table's lock for the builder ----
 
-$c = FaultCluster->new(nodes => 3, set => ['multimaster.max_online_lag=1min']);
+$c = FaultCluster->new(nodes => 3, set => ['multimaster.max_online_lag=-1']);
 $c->query(1, 'CREATE TABLE t (i int PRIMARY KEY)');
 my $session = $c->session(1);
 $session->query('SET multimaster.ddl_precedence = on');
@@ -66,7 +66,7 @@ sub set
 	my ($name, $value) = @_;
 	$c->query(2, "ALTER SYSTEM SET multimaster.$name = '$value'");
 	$c->query(2, 'SELECT pg_reload_conf()');
-	poll_until(30, sub { $c->query(2, "SHOW multimaster.$name") eq $value }) or die "$name is not set";
+	poll_until(sub { $c->query(2, "SHOW multimaster.$name") eq $value }) or die "$name is not set";
 	return;
 }
 
@@ -84,7 +84,7 @@ sub block
 	my $reader = $c->session(2);
 	$reader->query('BEGIN; SELECT FROM t');
 	$session->send($sql);
-	poll_until(30, sub { $meanwhile->() if $meanwhile; applier_waits_for('relation') }) or die "no applier waits for $sql";
+	poll_until(sub { $meanwhile->() if $meanwhile; applier_waits_for('relation') }) or die "no applier waits for $sql";
 	return $reader;
 }
 
@@ -93,7 +93,7 @@ sub gives_way
 	my ($reader, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $locks = "SELECT count(*) FROM pg_locks WHERE pid = $reader->{backend} AND locktype = 'relation'";
-	ok(poll_until(20, sub { ($c->try_anyway(2, $locks))[0] eq '0' }), $name);
+	ok(poll_until(sub { ($c->try_anyway(2, $locks))[0] eq '0' }), $name);
 	$reader->close;
 	is($session->received_state, '', 'and the statement is carried out');
 	return;
@@ -128,7 +128,7 @@ set(apply_error_timeout => '1s');
 jump(-3600);
 $c->query(1, 'INSERT INTO t VALUES (1)');
 my %states;
-ok(poll_until(60, sub { $states{ $c->status_of(2) } = 1; ($c->try_anyway(2, 'SELECT count(*) FROM t'))[0] eq '1' }), 'a slow applier gets on');
+ok(poll_until(sub { $states{ $c->status_of(2) } = 1; ($c->try_anyway(2, 'SELECT count(*) FROM t'))[0] eq '1' }), 'a slow applier gets on');
 is(join(' ', sort keys %states), 'online', 'and is not taken for one that does not run');
 
 done_testing;

@@ -53,7 +53,7 @@ sub new
 	$self->home->query(1, 'CREATE EXTENSION multimaster');
 	$self->home->query(1, sprintf q{SELECT mtm.init_cluster('%s', ARRAY[%s], '%s')}, $self->peer_conninfo(1),
 		join(', ', map { "'" . $self->peer_conninfo($_) . "'" } 2 .. $nodes), $self->{mode});
-	$self->home->wait_online(60) or timed_out('the cluster was not online after its creation');
+	$self->home->wait_online or timed_out('the cluster was not online after its creation');
 	if ($standard)
 	{
 		# What "mtm sandbox create --standard" does, which cannot put servers into namespaces
@@ -137,7 +137,7 @@ sub start_server
 	$self->_launch($_) for @nodes;
 	for my $node (@nodes)
 	{
-		poll_until(60, sub { system(pg_program('pg_isready'), '-q', '-h', "$self->{dir}/s$node", '-p', $PORT) == 0 });
+		poll_until(sub { system(pg_program('pg_isready'), '-q', '-h', "$self->{dir}/s$node", '-p', $PORT) == 0 });
 	}
 	return;
 }
@@ -170,7 +170,7 @@ sub kill_server
 
 	CORE::kill 'STOP', $pids[0];
 	CORE::kill 'KILL', $self->processes($node), @pids;
-	poll_until(30, sub { !grep { CORE::kill(0, $_) } @pids }) or die "the processes of node $node do not end\n";
+	poll_until(sub { !grep { CORE::kill(0, $_) } @pids }) or die "the processes of node $node do not end\n";
 	return;
 }
 
@@ -179,7 +179,7 @@ sub stop_server
 	my ($self, $node, $mode) = @_;
 	return unless $self->postmaster($node);
 	$self->resume_server($node);
-	run_as_server(pg_program('pg_ctl'), '-D', $self->data_directory($node), '-s', '-w', '-t', 120, '-m',
+	run_as_server(pg_program('pg_ctl'), '-D', $self->data_directory($node), '-s', '-w', '-m',
 		$mode // 'fast', 'stop');
 	return;
 }
@@ -198,9 +198,9 @@ sub resume_server { my ($self, $node) = @_; CORE::kill 'CONT', $self->processes(
 # One process of a node, by a condition on pg_stat_activity
 sub process_like
 {
-	my ($self, $node, $condition, $seconds) = @_;
+	my ($self, $node, $condition) = @_;
 	my $pid;
-	poll_until($seconds // 5, sub {
+	happens_within(5, sub {
 		($pid, my $error) = $self->try($node, "SELECT pid FROM pg_stat_activity WHERE $condition LIMIT 1");
 		return $pid =~ /^\d+$/;
 	}) or return;

@@ -41,7 +41,7 @@ sub new
 	my ($class, $c, %options) = @_;
 	$c->query(1, 'CREATE TABLE IF NOT EXISTS alive (node int PRIMARY KEY, n int)');
 	$c->sync;
-	return bless { c => $c, say => $options{say} // sub { }, settle => $options{settle} // 90, peak => {} }, $class;
+	return bless { c => $c, say => $options{say} // sub { }, peak => {} }, $class;
 }
 
 sub say { my ($self, @text) = @_; $self->{say}->(@text); return; }
@@ -153,12 +153,12 @@ sub consistency_round
 	my ($self, %options) = @_;
 	my $c = $self->{c};
 	my $history = "$c->{dir}/history.json";
-	my %common = (seconds => $options{seconds} + 5, reconnect => undef, settle => $self->{settle}, seed => $options{seed});
+	my %common = (seconds => $options{seconds} + 5, reconnect => undef, seed => $options{seed});
 	my @wrong;
 
 	MtmVerdict::forbid_retry();
 	srand $options{seed};
-	$c->wait_online($self->{settle}) or return 'the nodes are not online';
+	$c->wait_online or return 'the nodes are not online';
 	$c->query(1, "SELECT mtm.set_consistency('$options{level}')");
 	$c->sync;
 	my %loads = (
@@ -195,7 +195,7 @@ sub round
 	for my $name (sort keys %workloads)
 	{
 		$loads{$name} = $c->start_load($name, seconds => $options{seconds} + 5, reconnect => undef, strict => undef,
-			settle => $self->{settle}, seed => $options{seed}, %{ $workloads{$name} },
+			seed => $options{seed}, %{ $workloads{$name} },
 			$name eq 'append' ? (history => $history) : ());
 	}
 	my $differences = $self->_start_comparing($deadline);
@@ -210,7 +210,7 @@ sub round
 	my ($code, $text) = MtmCluster::run_program("$c->{tools}/histcheck", '--level', $workloads{append}{isolation},
 		$c->is_standard ? '--realtime' : (), $history);
 	push @wrong, "histcheck: $text" if $code != 0;
-	if ($c->wait_online($self->{settle}))
+	if ($c->wait_online)
 	{
 		($code, $text) = MtmCluster::run_program("$c->{tools}/mtmload", 'verify', map { ('-d', $_) } @{ $c->{uris} });
 		push @wrong, "not identical: $text" if $code != 0;

@@ -48,7 +48,7 @@ sub median { my @s = sort { $a <=> $b } @_; return $s[ @s / 2 ]; }
 sub measure
 {
 	my ($strike, $heal, $victim) = @_;
-	my $load = $c->start_load('set', seconds => 7, reconnect => undef, isolation => 'rc', settle => 120);
+	my $load = $c->start_load('set', seconds => 7, reconnect => undef, isolation => 'rc');
 
 	sleep 2;
 	$strike->($victim);
@@ -60,7 +60,7 @@ sub measure
 		print "LOST OR WRONG: @{ $summary->{anomalies} }\n";
 		$bad++;
 	}
-	die "the cluster did not come back\n" unless $c->wait_online(60);
+	die "the cluster did not come back\n" unless $c->wait_online;
 	my @gaps = sort { $b <=> $a } map { $_->{longest_gap_ms} } grep { $_->{node} != $victim } @{ $summary->{nodes} };
 	return $gaps[0];
 }
@@ -72,7 +72,7 @@ for my $kind (@kinds)
 	for my $run (1 .. $runs)
 	{
 		my $leader;
-		poll_until(30, sub { $leader = $c->leader }) or die "there is no leader\n";
+		poll_until(sub { $leader = $c->leader }) or die "there is no leader\n";
 		my $victim = $run % 2 ? $leader : 1 + $leader % 3;
 		push @{ $gaps{ $victim == $leader ? 'leader' : 'other' } }, measure($strike, $heal, $victim);
 	}

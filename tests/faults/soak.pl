@@ -50,7 +50,7 @@ while (time < $end)
 		my $proxy = rand() < 0.4 ? 1 : 0;
 		printf "== %d nodes%s\n", $nodes, $proxy ? ', through the proxy' : '';
 		$c = FaultCluster->new(nodes => $nodes, proxy => $proxy);
-		$run = FaultRun->new($c, say => \&say_all, settle => 120);
+		$run = FaultRun->new($c, say => \&say_all);
 	}
 	printf "== round %d, seed %d\n", ++$rounds, $seed;
 	my $left = $end - time;

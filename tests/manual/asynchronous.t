@@ -134,7 +134,7 @@ END
 }
 my $through = "host=127.0.0.1 port=$pool dbname=my_db user=my_user";
 my $who = sub { return scalar qx(psql -XAtq -d "$through" -c 'SELECT mtm.my_node_id()' 2>&1); };
-ok(wait_for(30, sub { $who->() eq "1\n" }), 'clients come to the initial node') or diag($who->());
+ok(poll_until(sub { $who->() eq "1\n" }), 'clients come to the initial node') or diag($who->());
 
 # --- part 6: clients are moved ----------------------------------------------------------
 
@@ -185,7 +185,7 @@ refused(0, 'CREATE TABLE more (a int)', qr/55000.*node 2 cannot be reached.*part
 sql(0, "SELECT bdr.part_node('next_node', force := true)");
 sql(0, 'CREATE TABLE more (a int)');
 $server[1]->start;
-ok(wait_for(30, sub { qx(psql -XAtq -d "@{[ local_uri($server[1], 'my_db') ]}" -c 'SELECT 1' 2>&1) =~ /was taken out of its cluster/ }),
+ok(poll_until(sub { qx(psql -XAtq -d "@{[ local_uri($server[1], 'my_db') ]}" -c 'SELECT 1' 2>&1) =~ /was taken out of its cluster/ }),
 	'when it returns it is told, and serves nobody');
 sql(0, "SELECT bdr.drop_node('next_node')");
 is(sql(0, 'SELECT string_agg(node_name, \' \') FROM bdr.node_summary'), 'initial_node', 'its name is free again');

@@ -19,9 +19,9 @@ $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, node int)');
 $c->sync;
 $c->query($_, "INSERT INTO t VALUES ($_, $_)") for $c->nodes;
 $c->everywhere_is('SELECT id, node FROM t ORDER BY id', "1|1\n2|2\n3|3", 'each node is a master, all have all rows');
-ok(poll_until(30, sub { $c->query(2, 'SELECT count(*) FROM mtm.nodes() WHERE enabled AND connected') == 3 }), 'monitoring: all are there');
-ok(poll_until(30, sub { $c->query(2, 'SELECT count(*) FROM mtm.stat_peers WHERE lag_bytes < 16000000') == 3 }), 'and do not lag');
-ok(poll_until(60, sub { ($c->mtm('proxy', 'check'))[0] == 0 }), 'the load balancer is right') or diag(($c->mtm('proxy', 'check'))[1]);
+ok(poll_until(sub { $c->query(2, 'SELECT count(*) FROM mtm.nodes() WHERE enabled AND connected') == 3 }), 'monitoring: all are there');
+ok(poll_until(sub { $c->query(2, 'SELECT count(*) FROM mtm.stat_peers WHERE lag_bytes < 16000000') == 3 }), 'and do not lag');
+ok(poll_until(sub { ($c->mtm('proxy', 'check'))[0] == 0 }), 'the load balancer is right') or diag(($c->mtm('proxy', 'check'))[1]);
 my @sessions = map { MtmSession->new($c->proxy_uri('any')) } 1 .. 6;
 $_->query('BEGIN') for @sessions;
 my %nodes = map { $_->query('SELECT mtm.my_node_id()') => 1 } @sessions;
@@ -49,7 +49,7 @@ for my $node ($c->nodes)
 {
 	$c->command('cert', 'issue', "$dir/pki", "node$node", '--host', '127.0.0.1', '--install', $c->data_directory($node));
 	$c->query($node, $_) for 'ALTER SYSTEM SET ssl = on', 'SELECT pg_reload_conf()';
-	poll_until(30, sub { answer($c->uri($node) . ' sslmode=require', 'SELECT 1') eq "1\n" }) or timed_out("no TLS on node $node");
+	poll_until(sub { answer($c->uri($node) . ' sslmode=require', 'SELECT 1') eq "1\n" }) or timed_out("no TLS on node $node");
 }
 my $verified = $c->uri(1) . " sslmode=verify-full sslrootcert='$dir/c a.crt'";
 like(mtm_says('cluster', 'uri', '-d', $verified, '--format', $_), qr/^0 \S+&sslmode=verify-full&sslrootcert=\S+c%20a\.crt$/,
@@ -116,18 +116,18 @@ END
 close $f;
 is(system("haproxy -c -q -f $haproxy/haproxy.cfg"), 0, 'HAProxy accepts the configuration');
 $c->start;
-ok($c->wait_online(60), 'all are online');
+ok($c->wait_online, 'all are online');
 
 sub where { return scalar qx(psql -XAtq -d '@{[ $c->proxy_uri('any') ]}' -c 'SELECT mtm.my_node_id()' 2>&1); }
 
-ok(poll_until(60, sub { where() eq "1\n" }), 'clients are on the initial node') or diag(where());
+ok(poll_until(sub { where() eq "1\n" }), 'clients are on the initial node') or diag(where());
 
 # A transaction that is running when the switchover begins
 my $s = MtmSession->new($c->proxy_uri('any'));
 $s->send("BEGIN; INSERT INTO t VALUES (100, mtm.my_node_id()); SELECT pg_sleep(4); COMMIT;");
-poll_until(30, sub { $c->query(1, "SELECT count(*) FROM pg_stat_activity WHERE query ~ 'pg_sleep' AND state = 'active' AND pid <> pg_backend_pid()") > 0 });
+poll_until(sub { $c->query(1, "SELECT count(*) FROM pg_stat_activity WHERE query ~ 'pg_sleep' AND state = 'active' AND pid <> pg_backend_pid()") > 0 });
 my $start = time;
-my ($code, $text) = $c->mtm('switchover', '--from', 1, '--timeout', 120);
+my ($code, $text) = $c->mtm('switchover', '--from', 1, '--timeout', $TIMEOUT);
 is($code, 0, sprintf('switchover (%.1f s)', time - $start)) or diag($text);
 like($text, qr/drained over the admin socket/, 'over the admin socket: the check is not the health endpoint');
 is(($s->receive)[1], '', 'the running transaction was not broken off');
@@ -138,8 +138,8 @@ is($s->query('SELECT mtm.my_node_id()'), 2, 'also those of the old session');
 # Work on the initial node
 $c->stop(1);
 $c->start(1);
-ok($c->wait_online(60, 1), 'it was restarted');
-($code, $text) = $c->mtm('node', 'undrain', 1, '--timeout', 60);
+ok($c->wait_online(1), 'it was restarted');
+($code, $text) = $c->mtm('node', 'undrain', 1, '--timeout', $TIMEOUT);
 is($code, 0, 'undrain') or diag($text);
 is(where(), "2\n", 'the pin stays: no client is moved back');
 

@@ -150,11 +150,11 @@ open my $crt, '>', "$primary->{data}/server.crt" or die $!;
 print $crt slurp("$dir/expired.crt");
 close $crt;
 psql_ok($local, 'SELECT pg_reload_conf()');
-ok(wait_for(30, sub { my ($c) = psql("$from sslmode=verify-full sslrootcert=$pki/ca.crt", 'SELECT 1'); $c != 0 }), 'it is in use');
+ok(poll_until(sub { my ($c) = psql("$from sslmode=verify-full sslrootcert=$pki/ca.crt", 'SELECT 1'); $c != 0 }), 'it is in use');
 mtm_is('an expired certificate', 3, qr/certificate \(CN=db1\) expired on \d{4}-\d\d-\d\d/, 'standby', 'verify', '--dir', $standby);
 $said = mtm_ok('rotated', 'cert', 'rotate', $pki, 'db1', '--install', $primary->{data});
 like($said, qr/db1.crt: for DNS:localhost, valid until/, 'for the same names');
-ok(wait_for(30, sub { my ($c) = mtm('standby', 'verify', '--dir', $standby); $c == 0 }), 'verify is content again');
+ok(poll_until(sub { my ($c) = mtm('standby', 'verify', '--dir', $standby); $c == 0 }), 'verify is content again');
 mtm_ok('list', 'cert', 'list', $pki);
 
 # --- promotion, and the way back -----------------------------------------

@@ -52,7 +52,7 @@ sub lose_slot
 	my ($name) = @_;
 	my $needed = psql_ok($local, 'SELECT pg_walfile_name(pg_current_wal_lsn())');
 	psql_ok($local, "ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'", 'SELECT pg_reload_conf()');
-	my $lost = wait_for(60, sub {
+	my $lost = poll_until(sub {
 		write_segments(2);
 		psql_ok($local, "SELECT wal_status = 'lost' AND '$needed' NOT IN (SELECT name FROM pg_ls_waldir())"
 				. " FROM pg_replication_slots WHERE slot_name = '$name'") eq 't';
@@ -82,10 +82,10 @@ like($said, qr/archives its WAL in \Q$archive\E from now on/, 'it says what it c
 like(slurp("$data/pg_hba.conf"), qr/\A# BEGIN mtm standby.*scram-sha-256.*# END mtm standby\n\Q$hba\E\z/s,
 	'its lines come first in pg_hba.conf, and the rest is untouched');
 psql_ok($local, "UPDATE maasserver_node SET hostname = 'renamed' WHERE hostname = 'node1'");
-ok(wait_for(30, sub { psql_ok($at_first, "SELECT count(*) FROM maasserver_node WHERE hostname = 'renamed'") eq '1' }),
+ok(poll_until(sub { psql_ok($at_first, "SELECT count(*) FROM maasserver_node WHERE hostname = 'renamed'") eq '1' }),
 	'the seed\'s own check: a renamed node is renamed on the secondary');
 write_segments(1);
-ok(wait_for(30, sub { psql_ok($local, 'SELECT archived_count > 0 FROM pg_stat_archiver') eq 't' }), 'segments are archived');
+ok(poll_until(sub { psql_ok($local, 'SELECT archived_count > 0 FROM pg_stat_archiver') eq 't' }), 'segments are archived');
 like(mtm_ok('verify', 'standby', 'verify', '--dir', $first, '--json'), qr/"follows": true/, 'verify as JSON');
 
 # --- the slot is lost, the archive is not --------------------------------
@@ -96,7 +96,7 @@ mtm_is('a lost slot', 3, qr/standby +failed +the standby does not answer.*slot +
 	'standby', 'verify', '--dir', $first);
 psql_ok($local, "INSERT INTO maasserver_node VALUES ('from the archive', 4)", 'SELECT pg_switch_wal()');
 start_standby($first);
-ok(wait_for(60, sub { psql_ok($at_first, "SELECT count(*) FROM maasserver_node WHERE hostname = 'from the archive'") eq '1' }),
+ok(poll_until(sub { psql_ok($at_first, "SELECT count(*) FROM maasserver_node WHERE hostname = 'from the archive'") eq '1' }),
 	'the archive restores what the primary no longer has');
 like(slurp("$first.mtm/server.log"), qr/restored log file/, 'file by file');
 $said = mtm_ok('rejoin', 'standby', 'rejoin', '--dir', $first);
@@ -107,10 +107,10 @@ like(mtm_ok('verify after it', 'standby', 'verify', '--dir', $first), qr/slot +o
 
 run_as_server('chmod', '500', $archive);
 write_segments(1);
-ok(wait_for(60, sub { my ($code, $text) = mtm('standby', 'verify', '--dir', $first); $code == 4 && $text =~ /archive +failed +the primary cannot archive/ }),
+ok(poll_until(sub { my ($code, $text) = mtm('standby', 'verify', '--dir', $first); $code == 4 && $text =~ /archive +failed +the primary cannot archive/ }),
 	'an archive that cannot be written to is found');
 run_as_server('chmod', '700', $archive);
-ok(wait_for(120, sub { write_segments(1); my ($code) = mtm('standby', 'verify', '--dir', $first); $code == 0 }), 'and its recovery');
+ok(poll_until(sub { write_segments(1); my ($code) = mtm('standby', 'verify', '--dir', $first); $code == 0 }), 'and its recovery');
 
 # --- Debian's layout: the configuration is not in the data directory -----
 

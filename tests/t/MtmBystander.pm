@@ -21,8 +21,6 @@ use MtmCluster;
 
 # More than one, because a transaction may have been under way when the check began
 my $COMMITS = 3;
-# The operation is held open, so a blocked client stays blocked however long this is.
-my $PATIENCE = 15;
 
 my $tables = 0;
 
@@ -40,7 +38,7 @@ sub new
 		open $client->{input}, '|-', dirname(__FILE__) . '/../tools/bystander', $c->uri($client->{node}), $client->{table}, "$client->{file}"
 			or die "bystander: $!";
 	}
-	poll_until(60, sub { $self->_read; !grep { $_->{commits} == 0 } @clients })
+	poll_until(sub { $self->_read; !grep { $_->{commits} == 0 } @clients })
 		or timed_out("the bystander does not start: @{ $self->{errors} }");
 	return $self;
 }
@@ -77,7 +75,7 @@ sub keeps_committing
 
 	$self->_read;
 	$_->{goal} = $_->{commits} + $COMMITS for @blocked;
-	poll_until($PATIENCE, sub {
+	poll_until(sub {
 		$self->_read;
 		@blocked = grep { $_->{commits} < $_->{goal} } @blocked;
 		return !@blocked || @{ $self->{errors} };

@@ -34,14 +34,12 @@
 # MTM_TEST_PARALLEL (a value of multimaster.debug_parallel_apply),
 # MTM_TEST_DELEGATION (turns multimaster.debug_delegation on),
 # MTM_TEST_AWAY (down or paused: a further node misses the whole test; see ../README.md),
-# MTM_TEST_PSQL (start psql for every query; see MtmPsql.pm),
-# MTM_TEST_LIMIT (seconds after which a test is given up, default 600; 0: never).
+# MTM_TEST_PSQL (start psql for every query; see MtmPsql.pm).
 package MtmCluster;
 
 use strict;
 use warnings;
 
-use Carp ();
 use Cwd qw(abs_path);
 use Exporter 'import';
 use File::Basename qw(basename dirname);
@@ -59,9 +57,10 @@ use MtmPsql;
 use MtmServer qw(free_ports pg_program programs_for_initdb short_tempdir);
 use MtmSession;
 use MtmVerdict qw(exit_code forbid_retry in_time timed_out);
+use MtmWait;
 use MtmWire;
 
-our @EXPORT = qw(load_seconds search_seconds poll_until postgres_version postgres_has expect_kills in_time timed_out);
+our @EXPORT = qw(load_seconds search_seconds $TIMEOUT poll_until happens_within postgres_version postgres_has expect_kills in_time timed_out);
 our @EXPORT_OK = qw(run_program);
 
 my $here = dirname(abs_path(__FILE__));
@@ -70,16 +69,6 @@ my $tools = "$here/../tools";
 my $mtm = $ENV{MTM} // "$here/../../cli/mtm";
 my $EXIT_TIMEOUT = 7;	# of mtm
 my %alive;
-
-# One that waits for ever would hold up all others
-$SIG{ALRM} = sub {
-	my $sql = "SELECT pid, backend_type, wait_event, pg_blocking_pids(pid), left(query, 80) FROM pg_stat_activity WHERE state <> 'idle'";
-	local $ENV{PGOPTIONS} = '-c multimaster.allow_stale_reads=on -c multimaster.read_consistency=local';
-	diag(Carp::longmess('the time limit was reached'));
-	diag("$_:\n", (run_program('timeout', 5, pg_program('psql'), '-XAtq', '-d', $_, '-c', $sql))[1]) for map { @{ $_->{uris} // [] } } values %alive;
-	timed_out('the test has taken too long');
-};
-alarm($ENV{MTM_TEST_LIMIT} // 600);
 
 # How long a load lasts, and the longer ones in proportion
 sub load_seconds
@@ -112,19 +101,6 @@ sub postgres_has
 	chomp(my $dir = qx('$pg_config' --includedir-server));
 	open my $header, '<', "$dir/pg_config.h" or die "$dir/pg_config.h: $!";
 	return scalar grep { /^#define USE_$library 1/ } <$header>;
-}
-
-# Calls the code until it is true; false when that took too long
-sub poll_until
-{
-	my ($seconds, $code) = @_;
-	my $deadline = time + $seconds;
-	for (;;)
-	{
-		return 1 if $code->();
-		return 0 if time > $deadline;
-		sleep 0.05;
-	}
 }
 
 # Runs a program; returns exit code and output
@@ -195,7 +171,7 @@ sub new
 	{
 		my $pgbin = dirname(pg_program('postgres'));
 		local $ENV{PGBIN} = programs_for_initdb($dir);
-		_mtm('sandbox', 'create', $self->{dir}, '--quiet', '--nodes', $nodes + $further, '--port', $self->{port},
+		_mtm('sandbox', 'create', $self->{dir}, '--quiet', '--timeout', $TIMEOUT, '--nodes', $nodes + $further, '--port', $self->{port},
 			($options{mode} ? ('--mode', $options{mode}) : ()), '--database', $home, ($standard ? '--standard' : ()), ($referee ? '--referee' : ()),
 			($self->{http} ? ('--http-port', $self->{http}) : ()), ($options{proxy} ? '--proxy' : ()),
 			($options{balance} ? ('--balance', $options{balance}) : ()),
@@ -312,7 +288,7 @@ sub wait_until_waits
 {
 	my ($self, $session, $condition) = @_;
 	my $sql = "SELECT count(*) FROM pg_stat_activity WHERE pid = $session->{backend} AND state = 'active' AND ($condition)";
-	poll_until(60, sub { ($self->try_anyway($session->{node}, $sql))[0] eq '1' })
+	poll_until(sub { ($self->try_anyway($session->{node}, $sql))[0] eq '1' })
 		or timed_out("node $session->{node}: never came to $condition: $session->{pending}");
 	return;
 }
@@ -324,7 +300,7 @@ sub wait_until_in_commit
 	my ($self, $session) = @_;
 	$self->wait_until_waits($session, "wait_event_type = 'Extension'");
 	my $worker = $self->worker_pid($session->{node}, 'consensus');
-	poll_until(60, sub {
+	poll_until(sub {
 		open my $f, '<', "/proc/$worker/stat" or die "consensus worker: $!";
 		return <$f> =~ /\) S /;
 	}) or timed_out("the consensus worker of node $session->{node} never sleeps");
@@ -415,7 +391,7 @@ sub _sync_eventual
 			for my $other (grep { $_ ne $node } @nodes)
 			{
 				die "node $node did not merge what node $other wrote in time"
-					if $self->_value($node, "SELECT mtm.wait_for_node($other, $position{$other}, '120 s')") ne 't';
+					if $self->_value($node, "SELECT mtm.wait_for_node($other, $position{$other}, '$TIMEOUT s')") ne 't';
 			}
 		}
 	}
@@ -441,12 +417,12 @@ sub _sync_ordered
 	for my $node (grep { $applied{$_} < $newest } @nodes)
 	{
 		die "node $node did not apply $newest in time"
-			if $self->_value($node, "SELECT mtm.wait_for($newest, '60 s')") ne 't';
+			if $self->_value($node, "SELECT mtm.wait_for($newest, '$TIMEOUT s')") ne 't';
 	}
 	# A node that lagged for long serves again only after it has kept up for a while
 	for my $node (@nodes)
 	{
-		poll_until(120, sub { $self->_value($node, 'SELECT status_text FROM mtm.status()') !~ /^Node was left behind/ })
+		poll_until(sub { $self->_value($node, 'SELECT status_text FROM mtm.status()') !~ /^Node was left behind/ })
 			or die "node $node does not return";
 	}
 	return;
@@ -468,7 +444,7 @@ sub is_identical
 {
 	my ($self, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	my ($code, $text) = run_program("$tools/mtmload", 'verify', map { ('-d', $_) } @{ $self->{uris} });
+	my ($code, $text) = run_program("$tools/mtmload", 'verify', '--settle', $TIMEOUT, map { ('-d', $_) } @{ $self->{uris} });
 	chomp $text;
 	return is($code, 0, "all nodes identical: $name ($text)") || diag($text);
 }
@@ -485,9 +461,9 @@ sub status_of
 
 sub wait_online
 {
-	my ($self, $seconds, @nodes) = @_;
+	my ($self, @nodes) = @_;
 	@nodes = $self->nodes unless @nodes;
-	return poll_until($seconds, sub { all { $self->status_of($_) eq 'online' } @nodes });
+	return poll_until(sub { all { $self->status_of($_) eq 'online' } @nodes });
 }
 
 # From now on "mtm sandbox" starts servers of the cluster with these programs
@@ -506,8 +482,8 @@ sub set_programs
 }
 
 sub kill { my ($self, $node, $signal) = @_; return _mtm('sandbox', 'kill', $self->{dir}, $node, '--quiet', '--signal', $signal // 'KILL'); }
-sub start { my ($self, @node) = @_; return _mtm('sandbox', 'start', $self->{dir}, @node, '--quiet'); }
-sub stop { my ($self, @node) = @_; return _mtm('sandbox', 'stop', $self->{dir}, @node, '--quiet'); }
+sub start { my ($self, @node) = @_; return _mtm('sandbox', 'start', $self->{dir}, @node, '--quiet', '--timeout', $TIMEOUT); }
+sub stop { my ($self, @node) = @_; return _mtm('sandbox', 'stop', $self->{dir}, @node, '--quiet', '--timeout', $TIMEOUT); }
 
 # Runs the code while a node is 'down' or 'paused', and waits until it has caught up
 sub while_away
@@ -559,7 +535,7 @@ sub _take_away
 	die qq(a node cannot be "$how": use down or paused\n) if $how !~ /^(?:down|paused)$/;
 	$self->set_leader($others[0]);
 	$how eq 'down' ? $self->stop($node) : $self->kill($node, 'STOP');
-	poll_until(60, sub { all { ($self->try_anyway($_, "SELECT connected FROM mtm.nodes() WHERE id = $node"))[0] eq 'f' } @others })
+	poll_until(sub { all { ($self->try_anyway($_, "SELECT connected FROM mtm.nodes() WHERE id = $node"))[0] eq 'f' } @others })
 		or timed_out("the others do not miss node $node");
 	return;
 }
@@ -570,7 +546,7 @@ sub _bring_back
 	my $index = max map { ($self->try_anyway($_, 'SELECT mtm.applied_index()'))[0] || 0 } grep { $_ != $node } $self->nodes;
 
 	$how eq 'down' ? $self->start($node) : $self->kill($node, 'CONT');
-	poll_until(90, sub { ($self->try_anyway($node, "SELECT status = 'online' AND applied_index >= $index FROM mtm.status()"))[0] eq 't' })
+	poll_until(sub { ($self->try_anyway($node, "SELECT status = 'online' AND applied_index >= $index FROM mtm.status()"))[0] eq 't' })
 		or die "node $node does not catch up: ", $self->try_anyway($node, 'SELECT status_text FROM mtm.status()');
 	return;
 }
@@ -582,11 +558,11 @@ sub set_leader
 	my $leader = sub { my ($id) = $self->try_anyway($_[0], 'SELECT leader_id FROM mtm.status()'); return $id };
 	my $from = 0;
 
-	poll_until(30, sub { ($from) = join(' ', map { $leader->($_) } $self->nodes) =~ /^(\d+)(?: \1)*$/ })
+	poll_until(sub { ($from) = join(' ', map { $leader->($_) } $self->nodes) =~ /^(\d+)(?: \1)*$/ })
 		or timed_out('the nodes do not agree on a leader');
 	return if $from == $node;
-	$self->home->query($from, "SELECT mtm.set_leader($node, '30 s')");
-	poll_until(30, sub { !grep { $leader->($_) ne $node } $self->nodes })
+	$self->home->query($from, "SELECT mtm.set_leader($node, '$TIMEOUT s')");
+	poll_until(sub { !grep { $leader->($_) ne $node } $self->nodes })
 		or timed_out("not all nodes follow node $node");
 	return;
 }
@@ -630,7 +606,7 @@ sub pause_appliers
 		my $watcher = MtmSession->new($self->uri($node));
 		my $pid = $watcher->query("SELECT pid FROM pg_stat_activity WHERE backend_type = 'multimaster applier'")
 		  or die "node $node has no applier";
-		poll_until(60, sub {
+		poll_until(sub {
 			CORE::kill 'STOP', $pid;
 			$watcher->send("SELECT wait_event_type = 'Extension' AND xact_start IS NULL FROM pg_stat_activity WHERE pid = $pid");
 			my $blocked = $watcher->is_busy(2);
@@ -699,6 +675,7 @@ sub load_command
 	# Deadlocks between sessions of one node are resolved soon
 	$options{set} //= "SET deadlock_timeout = '50ms'";
 	$options{seconds} //= load_seconds();
+	$options{settle} //= $TIMEOUT;
 	for my $name (sort keys %options)
 	{
 		(my $option = $name) =~ tr/_/-/;
@@ -761,7 +738,7 @@ sub wait_for_commits
 
 	for my $node (sort keys %goal)
 	{
-		poll_until(60, sub { $commits->($node) >= $goal{$node} }) or timed_out("node $node did not commit $count transactions");
+		poll_until(sub { $commits->($node) >= $goal{$node} }) or timed_out("node $node did not commit $count transactions");
 	}
 	return;
 }

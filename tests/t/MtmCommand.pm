@@ -15,15 +15,16 @@ use File::Find;
 use File::Temp;
 use POSIX ();
 use Test::More;
-use Time::HiRes qw(sleep time);
+use Time::HiRes qw(sleep);
 
 use MtmCompare ();
 use MtmLogs qw(open_logs);
 use MtmPsql;
 use MtmServer qw(as_server_user pg_program);
 use MtmVerdict qw(exit_code);
+use MtmWait;
 
-our @EXPORT = qw(mtm mtm_ok mtm_is mtm_until_step psql psql_ok wait_for watch_processes world_readable slurp);
+our @EXPORT = qw(mtm mtm_ok mtm_is mtm_until_step psql psql_ok $TIMEOUT poll_until happens_within watch_processes world_readable slurp);
 
 my $mtm = $ENV{MTM} // abs_path(dirname(__FILE__) . '/../../cli/mtm');
 my @watchers;
@@ -111,18 +112,6 @@ sub psql_ok
 	my ($code, $text) = psql($conninfo, @sql);
 	die "psql: $text" if $code != 0;
 	return $text;
-}
-
-sub wait_for
-{
-	my ($seconds, $code) = @_;
-	my $deadline = time + $seconds;
-	until ($code->())
-	{
-		return 0 if time > $deadline;
-		sleep 0.1;
-	}
-	return 1;
 }
 
 # From now on keeps what the list of processes shows; the code returned ends

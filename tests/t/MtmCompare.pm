@@ -25,7 +25,7 @@ use Test2::API qw(test2_stack);
 use Test::More;
 use Time::HiRes qw(sleep time);
 
-use MtmLogs qw(data_directories);
+use MtmLogs qw(data_directories running_server);
 use MtmServer qw(as_server_user pg_program);
 
 our @EXPORT_OK = qw(compare_nodes skip_comparison expect_disabled findings);
@@ -118,13 +118,11 @@ sub _server
 {
 	my ($dir) = @_;
 	my %server = map { /^(\w+) = (.*)/ } _lines("$dir/pg_multimaster/node");
-	my ($pid, undef, undef, $port, $socket, $address) = _lines("$dir/postmaster.pid");
 
 	# A referee has no replication origin; "ended" marks a former member.
 	return if !$server{cluster} || (!$server{origin} && !$server{mode}) || $server{ended};
 	$server{dir} = $dir;
-	$server{uri} = sprintf "host='%s' port=$port user=postgres dbname='%s'", map { s/['\\]/\\$&/gr } $socket || $address, $server{database}
-		if $port && (readlink("/proc/$pid/cwd") // '') eq abs_path($dir);
+	$server{uri} = $_->{uri} for running_server($dir);
 	return \%server;
 }
 

@@ -11,6 +11,7 @@ use warnings;
 use parent 'MtmWire';
 
 use MtmVerdict qw(timed_out);
+use MtmWait;
 
 sub new
 {
@@ -25,8 +26,8 @@ sub start
 {
 	my ($self, $slot, $position, $options) = @_;
 	$self->put('Q', sprintf "START_REPLICATION SLOT %s LOGICAL %s (%s)\0", $slot, lsn_text($position // 0), $options // '"include-timestamp"');
-	my ($type, $body) = $self->get(60);
-	for (; $type eq 'N'; ($type, $body) = $self->get(60)) { $self->{warnings} .= $body; }
+	my ($type, $body) = $self->get;
+	for (; $type eq 'N'; ($type, $body) = $self->get) { $self->{warnings} .= $body; }
 	return '' if $type eq 'W';
 	$self->wait_for('Z');
 	return "$type $body" =~ tr/\0/ /r;
@@ -37,10 +38,10 @@ sub read_through
 {
 	my ($self, $last) = @_;
 	my (@transactions, @rows, @changes);
-	my $deadline = time + 120;
+	my $deadline = time + $TIMEOUT;
 	while (time < $deadline)
 	{
-		my ($type, $body) = $self->get(60);
+		my ($type, $body) = $self->get;
 		die "the stream has ended: $body" if $type eq 'E' || $type eq '';
 		$self->{warnings} .= $body if $type eq 'N';
 		next if $type ne 'd' || $body !~ /^w/;

@@ -6,7 +6,8 @@ use warnings;
 
 use Exporter 'import';
 use File::Temp ();
-use Time::HiRes qw(sleep time);
+
+use MtmWait;
 
 our @EXPORT_OK = qw(count_flushes server_processes);
 
@@ -69,22 +70,17 @@ sub count_flushes
 	};
 
 	# Attached when every process that has not ended has its tracer
-	my $deadline = time + 20;
 	my $lacks_tracer = sub {
 		my ($pid) = @_;
 		open my $f, '<', "/proc/$pid/status" or return 0;
 		my $status = do { local $/; <$f> } // return 0;
 		return $status !~ /^TracerPid:\s+$strace$|^State:\s+[ZX]/m;
 	};
-	while (grep { $lacks_tracer->($_) } keys %server_of)
+	if (!poll_until(sub { !grep { $lacks_tracer->($_) } keys %server_of }))
 	{
-		if (time > $deadline)
-		{
-			$end->();
-			open my $f, '<', "$dir/errors";
-			die 'strace could not attach to the servers: ' . join '', <$f>;
-		}
-		sleep 0.1;
+		$end->();
+		open my $f, '<', "$dir/errors";
+		die 'strace could not attach to the servers: ' . join '', <$f>;
 	}
 	eval { $code->(); 1 } or do { my $error = $@; $end->(); die $error };
 	$end->();

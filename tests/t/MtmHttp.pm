@@ -13,19 +13,21 @@ use IO::Select;
 use IO::Socket::INET;
 use Time::HiRes qw(time);
 
+use MtmWait;
+
 our @EXPORT = qw(http_connect http_read http_raw http_get http_status parse_metrics);
 
 sub http_connect
 {
 	my ($port) = @_;
-	return IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $port, Proto => 'tcp', Timeout => 10);
+	return IO::Socket::INET->new(PeerAddr => '127.0.0.1', PeerPort => $port, Proto => 'tcp', Timeout => $TIMEOUT);
 }
 
 # One answer; undef-safe: a closed connection gives status 0
 sub http_read
 {
 	my ($socket, $seconds, $head_only) = @_;
-	my $deadline = time + ($seconds // 20);
+	my $deadline = time + ($seconds // $TIMEOUT);
 	my $select = IO::Select->new($socket);
 	my $text = '';
 	for (;;)

@@ -36,7 +36,7 @@ sub await_injection
 {
 	my ($c, $node) = @_;
 	my $pid;
-	poll_until(60, sub { $pid = inject($c, $node, '', 'show') }) or timed_out("node $node does not reach the injection point");
+	poll_until(sub { $pid = inject($c, $node, '', 'show') }) or timed_out("node $node does not reach the injection point");
 	return $pid;
 }
 

@@ -17,7 +17,7 @@ sub start_waiting
 	my ($observer, $session, $sql) = @_;
 	my $blocked = "SELECT count(*) FROM mtm.locks WHERE (node, pid) = ($session->{node}, $session->{backend}) AND blocking_pids IS NOT NULL";
 	$session->send($sql);
-	poll_until(60, sub { !$session->is_busy(0.01) || $observer->query($blocked) })
+	poll_until(sub { !$session->is_busy(0.01) || $observer->query($blocked) })
 		or timed_out("neither ends nor waits: $sql");
 	return $session->is_busy;
 }

@@ -16,10 +16,11 @@ package MtmLogs;
 use strict;
 use warnings;
 
+use Cwd qw(abs_path);
 use Exporter 'import';
 use List::Util qw(uniq);
 
-our @EXPORT_OK = qw(watch_logs open_logs expect_kills log_problems log_lines dead_postmasters data_directories);
+our @EXPORT_OK = qw(watch_logs open_logs expect_kills log_problems log_lines dead_postmasters data_directories running_server);
 
 my $CRASH = qr/\bTRAP: |\bPANIC:  |\(PID \d+\) was terminated by signal/;
 my $KILL = qr/\(PID \d+\) was terminated by signal 9\b/;
@@ -53,6 +54,18 @@ sub _files
 sub data_directories
 {
 	return uniq map { m{(.*)/PG_VERSION$} } map { _files($_) } @watched;
+}
+
+# How to reach the server of a data directory; nothing if none runs there
+sub running_server
+{
+	my ($dir) = @_;
+	my ($pid, undef, undef, $port, $socket, $address) = _lines("$dir/postmaster.pid");
+	my %node = map { /^(\w+) = (.*)/ } _lines("$dir/pg_multimaster/node");
+
+	return if !$port || (readlink("/proc/$pid/cwd") // '') ne abs_path($dir);
+	my $uri = sprintf "host='%s' port=$port user=postgres dbname='%s'", map { s/['\\]/\\$&/gr } $socket || $address, $node{database} // 'postgres';
+	return { pid => $pid, uri => $uri, is_node => $node{origin} || $node{mode} };
 }
 
 sub open_logs
@@ -114,12 +127,15 @@ sub dead_postmasters
 	} grep { m{/postmaster\.pid$} } map { _files($_) } @watched;
 }
 
-sub _first_line
+sub _lines
 {
 	my ($file) = @_;
 	local $/ = "\n";
-	open my $f, '<', $file or return '';
-	return scalar(<$f>) // '';
+	open my $f, '<', $file or return;
+	chomp(my @lines = <$f>);
+	return @lines;
 }
+
+sub _first_line { return (_lines(@_))[0] // ''; }
 
 1;

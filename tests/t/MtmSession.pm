@@ -17,6 +17,7 @@ use IPC::Open2;
 use Time::HiRes qw(time);
 
 use MtmVerdict qw(timed_out);
+use MtmWait;
 
 my $PSQL = $ENV{PSQL} // 'psql';
 
@@ -73,7 +74,8 @@ sub receive
 {
 	my ($self, $timeout) = @_;
 	die 'nothing was sent' unless defined $self->{pending};
-	$self->_read($timeout // 60) or timed_out("no answer to: $self->{pending}");
+	# A statement that itself waits for $TIMEOUT gets to answer
+	$self->_read($timeout // $TIMEOUT + 10) or timed_out("no answer to: $self->{pending}");
 	my $answer = $self->{buffer};
 	$answer =~ s/---$self->{count}---\n.*//s or $answer .= "\nconnection lost";
 	@$self{qw(buffer pending answer)} = ('', undef, $answer);

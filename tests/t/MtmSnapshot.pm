@@ -48,7 +48,7 @@ sub all_online
 	my $among = join ', ', @nodes;
 	for my $node (@nodes)
 	{
-		poll_until(60, sub { ($c->try_anyway($node, "SELECT status, leader_id IN ($among) FROM mtm.status()"))[0] eq 'online|t' })
+		poll_until(sub { ($c->try_anyway($node, "SELECT status, leader_id IN ($among) FROM mtm.status()"))[0] eq 'online|t' })
 			or timed_out("node $node is not online");
 	}
 	return;
@@ -65,7 +65,7 @@ sub has_diverged
 {
 	my ($c, $node, $rows, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	ok(poll_until(60, sub { $c->status_of($node) eq 'disabled' }), "$name: node $node stops");
+	ok(poll_until(sub { $c->status_of($node) eq 'disabled' }), "$name: node $node stops");
 	like(($c->try_anyway($node, 'SELECT status_text FROM mtm.status()'))[0],
 		qr/history has diverged.*log entry \d+.*"mtm node rebuild"/, 'it names the cause and the remedy');
 	like(($c->try_anyway($node, 'INSERT INTO t VALUES (-1)'))[1], qr/^57P03/, 'it refuses writes');

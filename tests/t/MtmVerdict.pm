@@ -1,8 +1,9 @@
 # Decides how a test with servers has ended, beyond what its assertions say.
 #
 # A test fails if a server's log shows a crash (MtmLogs.pm).
+# It is given up after MTM_TEST_LIMIT seconds, if that is set.
 #
-# tests/run-all.sh retries a failed test only if the test has added its name to the
+# tests/run retries a failed test only if the test has added its name to the
 # file MTM_TEST_TIMEOUTS.  It does so when every failure came from one of these:
 #
 #	timed_out('no answer to ...');					# dies
@@ -19,6 +20,7 @@ use List::Util qw(head);
 use Test::More;
 
 use MtmLogs qw(dead_postmasters log_lines log_problems);
+use MtmWait ();
 
 our @EXPORT_OK = qw(timed_out in_time forbid_retry exit_code);
 
@@ -36,6 +38,7 @@ sub exit_code { return $? & 127 ? 128 + ($? & 127) : $? >> 8; }
 sub timed_out
 {
 	my ($what) = @_;
+	MtmWait::report("timed out: $what");
 	die "timed out: $what\n";
 }
 
@@ -51,9 +54,13 @@ sub in_time
 # For code that collects findings and asserts later: a timeout may come in between.
 sub forbid_retry { $retry_forbidden = 1; return; }
 
+$SIG{ALRM} = sub { timed_out('the test has taken too long') };
+alarm $ENV{MTM_TEST_LIMIT} if $ENV{MTM_TEST_LIMIT};
+
 $SIG{__DIE__} = sub {
 	my ($error) = @_;
 	return if $^S // 1;	# it will be caught
+	MtmWait::report();
 
 	# The test never gets to its checks, and a dead or diverged node may be why it waited.
 	if ($error =~ /^timed out: / && !dead_postmasters() && !log_lines(sub { /$REPLICATION_STOPPED/ }))

@@ -8,6 +8,7 @@ use IO::Select;
 use IO::Socket::INET;
 
 use MtmVerdict qw(timed_out);
+use MtmWait;
 use Socket qw(IPPROTO_TCP TCP_NODELAY);
 
 sub new
@@ -54,7 +55,7 @@ sub execute
 # Next message as (type, body); ('', '') when the server has hung up
 sub get
 {
-	my ($self, $timeout) = @_;
+	my ($self) = @_;
 	for (;;)
 	{
 		if (length $self->{in} >= 5)
@@ -67,7 +68,7 @@ sub get
 				return ($type, $body);
 			}
 		}
-		IO::Select->new($self->{socket})->can_read($timeout // 20) or timed_out('no answer');
+		IO::Select->new($self->{socket})->can_read($TIMEOUT) or timed_out('no answer');
 		$self->{socket}->sysread($self->{in}, 65536, length $self->{in}) or return ('', '');
 	}
 }

@@ -5,7 +5,9 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-TIMEOUT_SECONDS = 400
+from options import PATIENCE
+
+TIMEOUT_SECONDS = 4 * PATIENCE
 EXIT_TIMEOUT = 124
 AS_POSTGRES = ("setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", "--")
 

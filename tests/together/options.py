@@ -1,10 +1,12 @@
 """What one run is asked to do."""
 
+import os
 import random
 from dataclasses import dataclass
 from pathlib import Path
 
 THREE_NODES, REFEREE, STOCK = TOPOLOGIES = ("three", "referee", "stock")
+PATIENCE = int(os.environ.get("MTM_TEST_TIMEOUT") or 180)
 
 
 @dataclass(frozen=True)
@@ -15,7 +17,7 @@ class Options:
     topology: str
     directory: Path
     duration: float = 120
-    patience: int = 100
+    patience: int = PATIENCE
     faults: tuple[str, ...] = ()
     without: tuple[str, ...] = ()
     settings: tuple[str, ...] = ()

@@ -16,7 +16,7 @@ import psycopg2
 
 import network
 from deployment import HOME, SHOP
-from options import STOCK, Options
+from options import PATIENCE, STOCK, Options
 from oracle import Oracle, check_logs
 from report import Stuck
 from scenario import Scenario
@@ -58,7 +58,7 @@ class SelfTest:
             print(f"# found {found}")
 
     def wait_for_failure(self) -> None:
-        deadline = time.monotonic() + 60
+        deadline = time.monotonic() + PATIENCE
         while not self.scenario.report.failures and time.monotonic() < deadline:
             time.sleep(0.1)
 

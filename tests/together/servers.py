@@ -14,15 +14,15 @@ from psycopg2 import extensions
 
 import network
 from commands import AS_POSTGRES, pg_program, run
+from options import PATIENCE
 
 PORT = 5432
 ADMIN_OPTIONS = "-c multimaster.allow_stale_reads=on -c multimaster.read_consistency=local"
-ANSWER_SECONDS = 60
 
 Rows = list[tuple[Any, ...]]
 
 
-def query(conninfo: str, statement: str, timeout: float = ANSWER_SECONDS) -> Rows:
+def query(conninfo: str, statement: str, timeout: float = PATIENCE) -> Rows:
     """Runs a statement in a new session.  The client enforces the timeout, because a hung server may ignore its own."""
     deadline = time.monotonic() + timeout
 
@@ -58,7 +58,7 @@ class Server:
         """It also works while the node is not online."""
         return f"host={self.home} port={PORT} dbname={database} user=postgres options='{ADMIN_OPTIONS}'"
 
-    def query(self, database: str, statement: str, timeout: float = ANSWER_SECONDS) -> Rows:
+    def query(self, database: str, statement: str, timeout: float = PATIENCE) -> Rows:
         return query(self.admin_conninfo(database), statement, timeout)
 
     def value(self, database: str, statement: str) -> Any:
@@ -83,7 +83,7 @@ class Server:
             print(f"host all,replication postgres,app {network.SUBNET} trust", file=hba)
 
     def _pg_ctl(self, *words: object) -> None:
-        self.run(pg_program("pg_ctl"), "-D", self.data, "--silent", "--timeout", 2 * ANSWER_SECONDS, *words)
+        self.run(pg_program("pg_ctl"), "-D", self.data, "--silent", "--timeout", PATIENCE, *words)
 
     def start(self) -> None:
         self._pg_ctl("start", "--log", self.log)

@@ -77,7 +77,7 @@ for my $old (@released)
 			. "\\sleep 20 ms\nSELECT nextval('plain_sequence');\nCOMMIT;\n", $c->proxy_uri('any')),
 		bench($c, 'writer', "UPDATE account SET balance = balance + 1 WHERE client = :client_id;\n\\sleep 20 ms\n",
 			$c->proxy_uri('writer')));
-	ok(poll_until(60, sub { $c->query(1, 'SELECT count(DISTINCT node) FROM written') == 3 }), "$from: clients are on all nodes");
+	ok(poll_until(sub { $c->query(1, 'SELECT count(DISTINCT node) FROM written') == 3 }), "$from: clients are on all nodes");
 	page_run($c, $new, 1, @proxies);
 
 	for my $way ([ $new, 'forward', 1, 2, 3 ], [ $old, 'back', 3, 1, 2 ], [ $new, 'forward again', 2, 3, 1 ])
@@ -125,11 +125,11 @@ for my $old (@released)
 	cmp_ok($c->query(1, 'SELECT least((SELECT count(*) FROM written), (SELECT sum(balance) FROM account))'), '>', 100, 'many were committed');
 	$c->is_identical("$from: at the end");
 
-	ok(poll_until(30, sub { $c->query(1, $notes) eq '2' }), "$from: and now in the new way");
+	ok(poll_until(sub { $c->query(1, $notes) eq '2' }), "$from: and now in the new way");
 	$c->query(1, 'UPDATE account SET balance = balance + 1');
 	$c->kill(1);
 	$c->start(1);
-	ok($c->wait_online(60), 'so a node that crashes finds its place');
+	ok($c->wait_online, 'so a node that crashes finds its place');
 	$c->is_identical("$from: after a crash");
 	diag(sprintf '%s: %.0f s', $from, time - $start) if $ENV{MTM_TEST_TIMES};
 	$c->destroy;

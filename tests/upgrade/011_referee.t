@@ -37,7 +37,7 @@ for my $old (MtmRelease->released_for_slow_test)
 	};
 	my $well = sub {
 		my ($name, @writers) = @_;
-		ok($c->wait_online(60, 1, 2, 'referee'), "$name: all online") or die "see the servers' logs\n";
+		ok($c->wait_online(1, 2, 'referee'), "$name: all online") or die "see the servers' logs\n";
 		use_everything($c, $_, "$name $_") for @writers;
 		$c->is_identical($name);
 	};
@@ -46,7 +46,7 @@ for my $old (MtmRelease->released_for_slow_test)
 		my ($node, $release_of_other, $name) = @_;
 		my $other = 3 - $node;
 		$c->kill($other);
-		ok(poll_until(40, sub { ($c->try($node, "INSERT INTO used VALUES ('$name')"))[1] eq '' }), "$name: goes on");
+		ok(poll_until(sub { ($c->try($node, "INSERT INTO used VALUES ('$name')"))[1] eq '' }), "$name: goes on");
 		$release_of_other->start($c, $other);
 	};
 	my $restart_standby = sub {
@@ -60,7 +60,7 @@ for my $old (MtmRelease->released_for_slow_test)
 	my $follows = sub {
 		my ($name) = @_;
 		my $token = $c->script(1, "INSERT INTO used VALUES ('standby, $name');\nSELECT mtm.last_commit();");
-		is(psql_ok($at_standby, "SELECT mtm.wait_for($token, '30 s')"), 't', "standby: $name");
+		is(psql_ok($at_standby, "SELECT mtm.wait_for($token, '$TIMEOUT s')"), 't', "standby: $name");
 		is(psql_ok($at_standby, "SELECT status FROM mtm.status()"), 'standby', 'and tells its status');
 	};
 
@@ -73,13 +73,13 @@ for my $old (MtmRelease->released_for_slow_test)
 	$c->stop(2);
 	$change->($new, 'referee');
 	$change->($new, 1);
-	ok($c->wait_online(60, 1, 'referee'), 'the new release without node 2');
+	ok($c->wait_online(1, 'referee'), 'the new release without node 2');
 	use_everything($c, 1, 'while node 2 is away', 1);
 	$old->start($c, 2);
 	$well->("node 2 of release $v came back", 2, 1);
 	$follows->("of release $v, its node is new");
 	$c->query(1, "SELECT mtm.$_()") for 'drop_referee', 'add_referee';
-	ok($c->wait_online(60, 1, 2, 'referee'), 'the referee was dropped and added');
+	ok($c->wait_online(1, 2, 'referee'), 'the referee was dropped and added');
 
 	# --- majorities of both releases
 	$alone->(2, $new, "node of release $v, new referee");
@@ -89,16 +89,16 @@ for my $old (MtmRelease->released_for_slow_test)
 	$change->($old, 'referee');
 	$well->("the referee back at release $v", 2);
 	$change->($new, 1);
-	ok($c->wait_online(60, 1, 2, 'referee'), 'nodes first');
+	ok($c->wait_online(1, 2, 'referee'), 'nodes first');
 	$change->($new, 2);
-	ok($c->wait_online(60, 1, 2, 'referee'), 'both');
+	ok($c->wait_online(1, 2, 'referee'), 'both');
 	$alone->(1, $new, "new node, referee of release $v");
 	$well->("new nodes, referee of release $v", 1, 2);
 
 	# --- the end of it
 	$change->($new, 'referee');
 	$restart_standby->($new);
-	ok($c->wait_online(60, 1, 2, 'referee'), 'all new');
+	ok($c->wait_online(1, 2, 'referee'), 'all new');
 	page_run($c, $new, 1, @update);
 	is($c->query('referee', "SELECT installed_version = default_version FROM pg_available_extensions WHERE name = 'referee'"), 't',
 		'the referee has its new SQL objects');

@@ -59,7 +59,7 @@ for my $old (grep { -e "$_->{share}/extension/bdr.control" } MtmRelease->release
 		$add->(grep { $_ != $node } $c->nodes);
 		like(($c->try(1, $update))[1], qr/^55000: .*node 3/, "$v: nor while one is away") if $too_early;
 		$new->start($c, $node);
-		$c->wait_online(60);
+		$c->wait_online;
 		$add->($c->nodes);
 		$c->everywhere_is('SELECT n FROM counter', $added, "$v: node $node has moved, and nothing is lost");
 	}

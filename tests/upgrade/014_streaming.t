@@ -29,7 +29,7 @@ sub upgrade
 	my ($node) = @_;
 	$c->stop($node);
 	$new->start($c, $node);
-	ok($c->wait_online(60), "node $node is upgraded");
+	ok($c->wait_online, "node $node is upgraded");
 	return;
 }
 
@@ -41,12 +41,12 @@ sub sent_ahead
 	$gate->query('SELECT pg_advisory_lock(1), pg_sleep(0.5)');
 	my $before = $c->query(1, 'SELECT mtm.applied_index()');
 	$s->send("INSERT INTO t SELECT waits(g), repeat('x', 400) FROM generate_series(1, 20000) g");
-	ok(poll_until(60, sub { $c->query(1, "SELECT wait_event FROM pg_stat_activity WHERE pid = $s->{backend}") eq 'advisory' }), 'half of it is done');
+	ok(poll_until(sub { $c->query(1, "SELECT wait_event FROM pg_stat_activity WHERE pid = $s->{backend}") eq 'advisory' }), 'half of it is done');
 	# behind all that was sent
 	$c->query(1, "INSERT INTO t VALUES (0, '')");
 	my $entries = $c->query(1, 'SELECT mtm.applied_index()') - $before - 1;
 	$gate->close;
-	is($s->received_state(120), '', 'it commits');
+	is($s->received_state, '', 'it commits');
 	return $entries;
 }
 

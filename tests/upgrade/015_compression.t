@@ -26,7 +26,7 @@ sub change
 	{
 		$c->stop($member);
 		$to->start($c, $member);
-		$c->wait_online(60, 1, 2, 'referee') or die "$member is not online with release $to->{version}\n";
+		$c->wait_online(1, 2, 'referee') or die "$member is not online with release $to->{version}\n";
 	}
 	return;
 }
@@ -49,13 +49,13 @@ $c->is_identical('so members can go back');
 
 change($new, 2);
 $c->stop('referee');
-poll_until(60, sub { $c->query(1, 'SELECT bool_and(connected) FROM mtm.nodes()') eq 'f' });
+poll_until(sub { $c->query(1, 'SELECT bool_and(connected) FROM mtm.nodes()') eq 'f' });
 my $began = time;
 like(($c->try(1, 'ALTER EXTENSION multimaster UPDATE'))[1], qr/node 3 runs release 1\.4.*it last reported/s,
 	'no update while a member that had 1.4 is away');
 cmp_ok(time - $began, '>=', 4, 'it was given time to come back with another release');
 $new->start($c, 'referee');
-$c->wait_online(60, 1, 2, 'referee') or die "the referee is not online\n";
+$c->wait_online(1, 2, 'referee') or die "the referee is not online\n";
 is(written("BEGIN;\nALTER EXTENSION multimaster UPDATE;\nROWS;\nCOMMIT;"), 'plain', 'in the transaction of the update');
 is(written(), 'compressed', 'after it');
 $c->is_identical('all nodes');
@@ -70,19 +70,19 @@ is($c->query(1, 'SELECT count(*) FROM mtm.nodes()'), 2, 'and nothing is left of 
 $c->stop('referee');
 $new->start($c, 'referee');
 is(($c->try(1, 'SELECT mtm.add_referee()'))[1], '', 'it is taken with the new release');
-ok($c->wait_online(60, 1, 2, 'referee'), 'and is online');
+ok($c->wait_online(1, 2, 'referee'), 'and is online');
 
 # --- one that was not heard may have any release
 
 $c->stop(2);
 $c->stop(1);
 $new->start($c, 1);
-ok($c->wait_online(60, 1, 'referee'), 'node 1 has started without node 2');
+ok($c->wait_online(1, 'referee'), 'node 1 has started without node 2');
 is(written(), 'plain', 'while that has not told its release');
 $new->start($c, 2);
-ok($c->wait_online(60, 1, 2, 'referee'), 'it is back');
+ok($c->wait_online(1, 2, 'referee'), 'it is back');
 # It may have reached the leader only
-poll_until(60, sub { $c->query(1, 'SELECT bool_and(connected) FROM mtm.nodes()') eq 't' });
+poll_until(sub { $c->query(1, 'SELECT bool_and(connected) FROM mtm.nodes()') eq 't' });
 is(written(), 'compressed', 'and has');
 $c->is_identical('at the end');
 

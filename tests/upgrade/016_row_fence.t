@@ -19,7 +19,7 @@ for my $node (1, 2)
 {
 	$c->stop($node);
 	MtmRelease->present->start($c, $node);
-	$c->wait_online(60) or die "node $node is not online with the present release\n";
+	$c->wait_online or die "node $node is not online with the present release\n";
 }
 
 is(($c->try(1, 'SET multimaster.advisory_locks = cluster; SELECT pg_advisory_lock(1)'))[1] =~ s/:.*//sr, '55000',
@@ -63,7 +63,7 @@ is($s->state('COMMIT'), '40001', 'and the first to commit wins');
 
 $c->stop(3);
 MtmRelease->of('1.5.8', '13215f4eb77e44a2fbb8b1e2b17c8d22d5358975')->start($c, 3);
-$c->wait_online(60) or die "node 3 is not online with release 1.5.8\n";
+$c->wait_online or die "node 3 is not online with release 1.5.8\n";
 
 for my $case ([ 1, 3, 'new' ], [ 3, 4, 'old' ])
 {

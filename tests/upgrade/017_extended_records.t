@@ -22,7 +22,7 @@ sub upgrade
 	{
 		$c->stop($member);
 		$new->start($c, $member);
-		$c->wait_online(60, 1, 2, 'referee') or timed_out("waiting for $member");
+		$c->wait_online(1, 2, 'referee') or timed_out("waiting for $member");
 	}
 	return;
 }

@@ -16,14 +16,14 @@ for my $node ($c->nodes)
 {
 	$c->stop($node);
 	MtmRelease->present->start($c, $node);
-	$c->wait_online(60) or die "node $node is not online with the present release\n";
+	$c->wait_online or die "node $node is not online with the present release\n";
 }
 $c->query(1, $_) for 'ALTER SYSTEM SET multimaster.verify_interval = 1', 'ALTER SYSTEM SET log_min_messages = debug1', 'SELECT pg_reload_conf()';
-ok(poll_until(60, sub { $c->log(1) =~ /"multimaster verifier".* exited with exit code 0/ }), 'the worker starts and exits');
+ok(poll_until(sub { $c->log(1) =~ /"multimaster verifier".* exited with exit code 0/ }), 'the worker starts and exits');
 unlike($c->log(1), qr/background check|mtm\.verify_/, 'without trying to compare');
 is(($c->mtm('status'))[0], 0, 'mtm status works without the new functions');
 
 $c->query(1, 'ALTER EXTENSION multimaster UPDATE');
-ok(poll_until(120, sub { ($c->mtm('status'))[1] =~ /last found equal at/ }), 'after the update the nodes are found equal');
+ok(poll_until(sub { ($c->mtm('status'))[1] =~ /last found equal at/ }), 'after the update the nodes are found equal');
 
 done_testing;

@@ -61,7 +61,7 @@ SKIP:
 	load_kinds($c);
 	$c->stop(1);
 	$new->start($c, 1);
-	ok($c->wait_online(60, 1, 2, 'referee'), 'with a node on the newer one beside it');
+	ok($c->wait_online(1, 2, 'referee'), 'with a node on the newer one beside it');
 	unlike($c->query(1, 'SHOW server_version'), qr/^\Q@{[ $older->{version} =~ m{([\d.]+)$} ]}\E/, 'which it is');
 	use_everything($c, $_, "from $_") for 1, 2;
 	end_prepared($c, 2);

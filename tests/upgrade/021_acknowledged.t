@@ -55,7 +55,7 @@ sub writers_continue
 {
 	my ($c, $name, @nodes) = @_;
 	my %before = map { $_ => scalar logged($c, 'I', $_) } @nodes;
-	return ok(poll_until(120, sub { !grep { logged($c, 'I', $_) < $before{$_} + 100 } @nodes }), "$name: nodes @nodes commit");
+	return ok(poll_until(sub { !grep { logged($c, 'I', $_) < $before{$_} + 100 } @nodes }), "$name: nodes @nodes commit");
 }
 
 for my $options ([ consistency => 'relaxed' ], [ consistency => 'strict' ], [ mode => 'eventual' ])
@@ -74,13 +74,13 @@ for my $options ([ consistency => 'relaxed' ], [ consistency => 'strict' ], [ mo
 		$c->stop($node);
 		writers_continue($c, "$name, node $node is down", grep { $_ != $node } $c->nodes);
 		$new->start($c, $node);
-		ok($c->wait_online(120), "$name: node $node is upgraded");
+		ok($c->wait_online, "$name: node $node is upgraded");
 		writers_continue($c, $name, $c->nodes);
 		for my $origin ($node, $node % 3 + 1)
 		{
 			# Until the extension is updated, DDL can lose a conflict.
 			my $error;
-			poll_until(60, sub { ($error = ($c->try($origin, "ALTER TABLE payment ADD c$node$origin int DEFAULT 1"))[1]) !~ /^40001/ });
+			poll_until(sub { ($error = ($c->try($origin, "ALTER TABLE payment ADD c$node$origin int DEFAULT 1"))[1]) !~ /^40001/ });
 			is($error, '', "$name: DDL on node $origin");
 		}
 	}

@@ -19,7 +19,7 @@ sub upgrade
 	my ($node) = @_;
 	$c->stop($node);
 	MtmRelease->present->start($c, $node);
-	$c->wait_online(60) or die "node $node is not online with the present release\n";
+	$c->wait_online or die "node $node is not online with the present release\n";
 	return;
 }
 
@@ -44,7 +44,7 @@ for my $nodes ([ 1, 2 ], [ 2, 1 ], [ 1, 1 ])
 is(overtake([ 1, 2 ], 'CREATE TABLE model (orders int)', briefly('orders')), '', 'an upgraded node ignores column names');
 
 upgrade($_) for 2, 3;
-poll_until(60, sub { $c->session(1)->state('ALTER EXTENSION multimaster UPDATE') eq '' }) or die "the extension is not updated\n";
+poll_until(sub { $c->session(1)->state('ALTER EXTENSION multimaster UPDATE') eq '' }) or die "the extension is not updated\n";
 is(overtake([ 1, 2 ], briefly('invoice'), briefly('"tenant-2".invoice')), '', 'after the update, whole names are compared');
 
 done_testing;

@@ -78,7 +78,7 @@ for my $node ($c->nodes)
 	$c->kill($node);
 	kill 'CONT', @exchange[ grep { $_ != $node - 1 } keys @exchange ];
 	$new->start($c, $node);
-	$c->wait_online(60);
+	$c->wait_online;
 
 	check_common_rules($node);
 	# A restart can advance the old release's clock, so the winner is known only in the first round
@@ -134,7 +134,7 @@ $c->sync;
 my $bound = $c->query(1, q{SELECT timestamptz '2000-01-01 UTC' +
 	(substring(pg_read_file('pg_multimaster/clock'), 'bound = (\d+)')::int8 >> 12) * interval '1 microsecond'});
 note('the clock bound is ahead by ' . $c->query(1, "SELECT '$bound' - now()"));
-poll_until(60, sub { $c->query(1, "SELECT now() > '$bound'") eq 't' }) or die "the clock is still behind $bound";
+poll_until(sub { $c->query(1, "SELECT now() > '$bound'") eq 't' }) or die "the clock is still behind $bound";
 my @exchange = write_conflicts(4);
 $c->query($_, "UPDATE stock SET n = n - $_") for $c->nodes;
 kill 'CONT', @exchange;

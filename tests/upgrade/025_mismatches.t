@@ -19,13 +19,13 @@ for my $node ($c->nodes)
 {
 	$c->stop($node);
 	MtmRelease->present->start($c, $node);
-	$c->wait_online(60) or die "node $node is not online with the present release\n";
+	$c->wait_online or die "node $node is not online with the present release\n";
 }
 # A check that starts before the commit cannot see the new objects.
 $c->query(1, 'BEGIN; ALTER EXTENSION multimaster UPDATE; SELECT pg_sleep(3); COMMIT');
 $c->everywhere_is('SELECT count(*) FROM mtm.collations', 1, 'the update records the default collation');
 
-ok(poll_until(120, sub { $c->query(1, 'SELECT count(*) FROM mtm.mismatches()') == 2 }), 'the check runs by itself');
+ok(poll_until(sub { $c->query(1, 'SELECT count(*) FROM mtm.mismatches()') == 2 }), 'the check runs by itself');
 my ($code, $text) = $c->command('status', '-d', $c->uri(1));
 is($code, 8, 'the status reports differences');
 like($text, qr/Node 3 has different roles than node 1: role app.*CONNECTION LIMIT 2.*public.spread has an unsafe partition key/s, 'and names them');

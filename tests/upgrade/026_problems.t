@@ -23,7 +23,7 @@ sub mtm_reports
 	my ($expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $found;
-	poll_until(90, sub {
+	poll_until(sub {
 		my ($code, $text) = $c->command('status', '--json', '-d', $c->uri(1));
 		return ($found = "$code " . codes($text)) eq $expected;
 	});
@@ -40,11 +40,11 @@ for my $node (3, 2, 1)
 {
 	$c->stop($node) if $node != 3;
 	MtmRelease->present->start($c, $node);
-	$c->wait_online(60) or die "node $node is not online with the present release\n";
+	$c->wait_online or die "node $node is not online with the present release\n";
 }
 is($c->query(1, "SELECT to_regproc('mtm.problems') IS NULL"), 't', 'the SQL objects are still old');
 mtm_reports('4 draining:1 slot_stalled:2', 'the new library');
-ok(poll_until(90, sub { codes(http_get($c->http_port(2), '/cluster')->{body}) eq 'draining:1 slot_stalled:2' }), 'HTTP has the codes already');
+ok(poll_until(sub { codes(http_get($c->http_port(2), '/cluster')->{body}) eq 'draining:1 slot_stalled:2' }), 'HTTP has the codes already');
 
 $c->query(1, 'ALTER EXTENSION multimaster UPDATE');
 $c->sync;

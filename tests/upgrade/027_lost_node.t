@@ -22,7 +22,7 @@ for my $node (1, 2)
 	$c->stop($node);
 	$new->start($c, $node);
 }
-$c->wait_online(60) or timed_out('the nodes did not come back');
+$c->wait_online or timed_out('the nodes did not come back');
 
 sub on_survivors { my ($sql) = @_; return join ' ', map { $c->query($_, $sql) } 1, 2; }
 
@@ -30,19 +30,19 @@ sub on_survivors { my ($sql) = @_; return join ' ', map { $c->query($_, $sql) } 
 # The checkpointer is the process that makes the setting effective.
 my $lost = $c->session(3);
 $lost->query($_) for "ALTER SYSTEM SET synchronous_standby_names = 'absent'", 'SELECT pg_reload_conf()', 'CHECKPOINT';
-poll_until(60, sub { $lost->query('SHOW synchronous_standby_names') eq 'absent' }) or timed_out('node 3 did not reload');
+poll_until(sub { $lost->query('SHOW synchronous_standby_names') eq 'absent' }) or timed_out('node 3 did not reload');
 $lost->query('CHECKPOINT');
 
 my $migration = $c->session(1);
 $migration->send('ALTER TABLE t ADD v int');
-poll_until(60, sub { $lost->query("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query = 'COMMIT'") })
+poll_until(sub { $lost->query("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query = 'COMMIT'") })
 	or timed_out('node 3 did not get the statement');
 $c->kill(3);
 is($migration->received_state, '08007', 'the outcome of the statement is unknown');
 is(on_survivors("SELECT count(*) FROM mtm.statements WHERE state = 'stored'"), '1 1', 'and the others cannot find it out');
 
 is(($c->try(1, "SELECT mtm.part_node('node3', force => true)"))[1], '', 'the lost node is removed');
-is(($c->try($_, "SET statement_timeout = '60s'; INSERT INTO t VALUES ($_)"))[1], '', "node $_ takes writes again") for 1, 2;
+is(($c->try($_, "SET statement_timeout = '$TIMEOUT s'; INSERT INTO t VALUES ($_)"))[1], '', "node $_ takes writes again") for 1, 2;
 $c->sync(1, 2);
 is(on_survivors('SELECT array_agg(t ORDER BY id) FROM t'), '{(1),(2)} {(1),(2)}', 'the statement has happened on neither');
 

@@ -19,7 +19,7 @@ for my $node (1, 2)
 {
 	$c->stop($node);
 	MtmRelease->present->start($c, $node);
-	$c->wait_online(60) or die "node $node is not online with the present release\n";
+	$c->wait_online or die "node $node is not online with the present release\n";
 }
 
 my @setup = ('SET multimaster.monotonic_sequences = on', 'SET multimaster.read_consistency = strong');

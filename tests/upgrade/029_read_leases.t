@@ -20,7 +20,7 @@ sub upgrade
 	my ($member) = @_;
 	$c->stop($member);
 	MtmRelease->present->start($c, $member);
-	$c->wait_online(60, 1, 2, 'referee') or die "member $member is not online with the present release\n";
+	$c->wait_online(1, 2, 'referee') or die "member $member is not online with the present release\n";
 	return;
 }
 
@@ -51,7 +51,7 @@ unlike($c->log($_), qr/dropped a/, "member $_ got no message that it cannot read
 
 upgrade('referee');
 $c->query(2, 'ALTER EXTENSION multimaster UPDATE');
-ok(poll_until(60, \&has_lease), 'after the update, the same session uses a lease');
+ok(poll_until(\&has_lease), 'after the update, the same session uses a lease');
 is(stale_reads(), 0, 'and still sees all commits');
 
 done_testing;

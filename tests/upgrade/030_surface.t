@@ -21,7 +21,7 @@ sub online
 {
 	my ($c, @nodes) = @_;
 	@nodes = ($c->nodes, 'referee') unless @nodes;
-	return $c->wait_online(60, @nodes) && poll_until(30, sub { 1 == grep { http_status($c->http_port($_), '/writer') == 200 } $c->nodes });
+	return $c->wait_online(@nodes) && poll_until(sub { 1 == grep { http_status($c->http_port($_), '/writer') == 200 } $c->nodes });
 }
 
 for my $old (MtmRelease->released_for_slow_test)
@@ -71,7 +71,7 @@ for my $old (MtmRelease->released_for_slow_test)
 	{
 		my ($name, $down) = @$state;
 		$c->stop($down);
-		poll_until(30, sub { $c->status_of(1) eq ($down eq '2' ? 'online' : 'isolated')
+		poll_until(sub { $c->status_of(1) eq ($down eq '2' ? 'online' : 'isolated')
 			&& ($c->try_anyway(1, 'SELECT bool_or(id = 2 AND connected) FROM mtm.nodes()'))[0] eq 'f' });
 		compare(surface_exit_codes($old->{mtm}, $old->{mtm}, $c, $name), surface_exit_codes($old->{mtm}, $new->{mtm}, $c, $name), "$from: mtm, $name");
 	}

@@ -28,14 +28,14 @@ sub arrives
 	my ($database, $name) = @_;
 	my $sql = 'SELECT count(*), sum(n) FROM t';
 	my $expected = $publisher->query($sql);
-	poll_until(60, sub { $database->query(1, $sql) eq $expected });
+	poll_until(sub { $database->query(1, $sql) eq $expected });
 	return $database->everywhere_is($sql, $expected, $name);
 }
 
 sub disable
 {
 	$c->query(1, 'ALTER SUBSCRIPTION s DISABLE');
-	poll_until(60, sub { !grep { $c->query($_, 'SELECT count(pid) FROM pg_stat_subscription') } $c->nodes }) or die "a worker is left\n";
+	poll_until(sub { !grep { $c->query($_, 'SELECT count(pid) FROM pg_stat_subscription') } $c->nodes }) or die "a worker is left\n";
 	return;
 }
 
@@ -45,12 +45,12 @@ for my $node ($c->nodes)
 {
 	$c->stop($node);
 	MtmRelease->present->start($c, $node);
-	$c->wait_online(60) or die "node $node is not online with the present release\n";
+	$c->wait_online or die "node $node is not online with the present release\n";
 }
 my $last = $publisher->query('SELECT max(n) FROM t');
-ok(poll_until(60, sub { $c->query(1, "SELECT count(*) FROM t WHERE n > $last") }), 'the subscription runs with the old SQL objects');
+ok(poll_until(sub { $c->query(1, "SELECT count(*) FROM t WHERE n > $last") }), 'the subscription runs with the old SQL objects');
 $c->query(2, 'ALTER EXTENSION multimaster UPDATE');
-ok(poll_until(60, sub { $c->query(2, 'SELECT generation FROM mtm.origin_progress') }), 'and with the new ones');
+ok(poll_until(sub { $c->query(2, 'SELECT generation FROM mtm.origin_progress') }), 'and with the new ones');
 $publisher->query("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query ^@ 'DO'");
 $load->receive;
 arrives($_, 'every row arrives once') for $c, $shop;
@@ -71,7 +71,7 @@ my $write = "SELECT pg_replication_origin_session_setup('old'); INSERT INTO u VA
 like(($c->try(1, $write))[1], qr/^0A000: .* exists only on this node/, 'an old origin is local');
 $c->query(2, "SELECT pg_replication_origin_create('old'), pg_replication_origin_drop('old')");
 is($c->query(1, "SELECT pg_replication_origin_progress('old', true)"), '1/1', 'and outlasts a new one of the same name');
-poll_until(60, sub { !($c->try(1, "SELECT pg_replication_origin_drop('old'), pg_replication_origin_create('old')"))[1] });
+poll_until(sub { !($c->try(1, "SELECT pg_replication_origin_drop('old'), pg_replication_origin_create('old')"))[1] });
 $c->query(3, $write);
 $c->everywhere_is('TABLE u', 1, 'when it is created again, its sessions can write');
 

@@ -69,7 +69,7 @@ sub _reload_haproxy
 	my ($master) = qx(pgrep -o -f '$cfg') =~ /(\d+)/ or die "HAProxy does not run\n";
 	my $former = qx(pgrep -P $master);
 	kill 'USR2', $master;
-	MtmCluster::poll_until(30, sub { grep { index($former, $_) < 0 } split ' ', qx(pgrep -P $master) }) or die "HAProxy was not reloaded\n";
+	MtmCluster::poll_until(sub { grep { index($former, $_) < 0 } split ' ', qx(pgrep -P $master) }) or die "HAProxy was not reloaded\n";
 	return;
 }
 

@@ -30,13 +30,13 @@ $c->sync;
 # ---- a stream that ends, and nobody on the other nodes who would ask for its rest ----
 $c->script(1, 'DO $$ BEGIN FOR i IN 1 .. 1000 LOOP INSERT INTO stream VALUES (i); COMMIT; END LOOP; END $$;');
 my $last = $c->query(1, 'SELECT mtm.applied_index()');
-ok(poll_until(60, sub { $c->query(1, "SELECT bool_and(applied_index >= $last) FROM mtm.stat_peers") eq 't' }),
+ok(poll_until(sub { $c->query(1, "SELECT bool_and(applied_index >= $last) FROM mtm.stat_peers") eq 't' }),
 	'what has gathered is applied without anybody asking');
 
 # ---- a backlog whose pages are on the disk only, with definitions that change in it ----
 my $file = $c->data_directory(3) . '/' . $c->query(3, "SELECT pg_relation_filepath('wide')");
 $c->stop(3);
-$c->wait_online(60, 1, 2);
+$c->wait_online(1, 2);
 $c->script(1, <<'SQL');
 DO $$
 BEGIN
@@ -54,7 +54,7 @@ $$;
 SQL
 run_program('dd', "if=$file", 'iflag=nocache', 'count=0');
 $c->start(3);
-ok($c->wait_online(120), 'a node catches up');
+ok($c->wait_online, 'a node catches up');
 $c->everywhere_is('SELECT sum(v) FROM wide UNION ALL SELECT v FROM by_name UNION ALL TABLE no_key', "600\n600\n600", 'with all changes');
 unlike($c->log(3), qr/the applier failed and will retry/, 'at the first attempt');
 SKIP:
@@ -74,7 +74,7 @@ SQL
 $c->query(1, "DO \$\$ BEGIN FOR i IN 0 .. 19 LOOP EXECUTE format('CREATE TABLE many%s (v int)', i); END LOOP; END \$\$");
 $c->sync;
 $c->stop(3);
-$c->wait_online(60, 1, 2);
+$c->wait_online(1, 2);
 my %statement = (
 	plain => 'UPDATE wide SET v = v + 1 WHERE id = i',
 	'one row' => 'UPDATE wide SET v = v + 1 WHERE id = 0',
@@ -85,7 +85,7 @@ for my $kind (sort keys %statement)
 }
 $c->script(1, "DO \$\$ BEGIN FOR i IN 1 .. 60 LOOP INSERT INTO done VALUES ('slow', i); COMMIT; END LOOP; END \$\$;");
 $c->start(3);
-ok($c->wait_online(120), 'a node catches up again');
+ok($c->wait_online, 'a node catches up again');
 $c->sync;
 
 # Transactions in the longest one
@@ -116,7 +116,7 @@ $$;
 SQL
 $c->sync;
 $c->stop(3);
-$c->wait_online(60, 1, 2);
+$c->wait_online(1, 2);
 my @failing = (5, 150);
 for my $at (@failing)
 {
@@ -128,7 +128,7 @@ DO \$\$ BEGIN FOR i IN 1 .. 500 LOOP INSERT INTO fails_$at VALUES (i); COMMIT; E
 SQL
 }
 $c->start(3);
-ok($c->wait_online(120), 'a node catches up although batches fail');
+ok($c->wait_online, 'a node catches up although batches fail');
 $c->sync;
 for my $at (@failing)
 {
@@ -207,7 +207,7 @@ for my $process ($c->applying_worker, 'early applier')
 	{
 		$observer->query("ALTER SYSTEM SET multimaster.$_") for 'apply_workers = 2', 'debug_parallel_apply = single';
 		$observer->query('SELECT pg_reload_conf()');
-		poll_until(60, sub {
+		poll_until(sub {
 			$c->query(1, 'INSERT INTO gated VALUES (0)');
 			$observer->query('SELECT count(*) FROM mtm.apply_workers WHERE transactions > 0');
 		}) or MtmCluster::timed_out('no worker starts');
@@ -223,7 +223,7 @@ for my $process ($c->applying_worker, 'early applier')
 		$c->query(1, "INSERT INTO gated VALUES (1); INSERT INTO tricky SELECT -1, string_agg(md5(g::text), '') FROM generate_series(1, 300) g;"
 			  . sprintf $change{$kind}, scattered_ids());
 		my $pid;
-		poll_until(60, sub { $pid = $observer->query("SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND backend_type = 'multimaster $process'") })
+		poll_until(sub { $pid = $observer->query("SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND backend_type = 'multimaster $process'") })
 		  or die "the $process does not reach the gate";
 		my $ahead = pages_read($pid) - $before{$pid};
 		unlink $gate or die "$gate: $!";

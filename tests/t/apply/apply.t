@@ -92,13 +92,13 @@ $c->everywhere_is('SELECT * FROM d NATURAL JOIN e ORDER BY id', "1|2|[5,9)\n2|1|
 	$s->query('BEGIN');
 	$s->query('INSERT INTO d VALUES (10, 10)');
 	$c->query(2, 'INSERT INTO d VALUES (11, 10)');
-	ok(poll_until(10, sub { $c->query(1, 'SELECT count(*) FROM d WHERE id = 11') eq '1' }),
+	ok(poll_until(sub { $c->query(1, 'SELECT count(*) FROM d WHERE id = 11') eq '1' }),
 		'a key that is still unchecked here does not stop the applier');
 	like($s->state('COMMIT'), qr/^(40001|23505)$/, 'and is refused');
 	$s->query('BEGIN');
 	$s->query("INSERT INTO e VALUES (10, '[10,20)')");
 	$c->query(2, "INSERT INTO e VALUES (11, '[15,30)')");
-	ok(poll_until(10, sub { $c->query(1, 'SELECT count(*) FROM e WHERE id = 11') eq '1' }),
+	ok(poll_until(sub { $c->query(1, 'SELECT count(*) FROM e WHERE id = 11') eq '1' }),
 		'nor does an unchecked exclusion constraint');
 	like($s->state('COMMIT'), qr/^(40001|23P01)$/, 'and it is refused');
 }
@@ -177,10 +177,10 @@ $c->sync;
 	for my $done (0, 500, 1000, 1500)
 	{
 		$s->send('DO $$ BEGIN FOR i IN 1..500 LOOP UPDATE counter SET n = n + 1; INSERT INTO tally SELECT n FROM counter; COMMIT; END LOOP; END $$');
-		poll_until(60, sub { ($c->try_anyway(2, "SELECT n > $done FROM counter"))[0] eq 't' }) or die 'node 2 does not apply';
+		poll_until(sub { ($c->try_anyway(2, "SELECT n > $done FROM counter"))[0] eq 't' }) or die 'node 2 does not apply';
 		is(($c->try_anyway(2, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'multimaster applier'"))[0],
 			't', "the applier is terminated after more than $done commits");
-		is($s->received_state(120), '', 'the writer does not notice');
+		is($s->received_state, '', 'the writer does not notice');
 	}
 }
 $c->everywhere_is('SELECT (SELECT n FROM counter), count(*), count(DISTINCT n) FROM tally', '2000|2000|2000', 'each applied once');
@@ -221,7 +221,7 @@ for my $code ('53100', '40001')
 	make_fault(3, $code);
 	$c->query(1, "INSERT INTO f VALUES ($code)");
 	$c->query(1, 'UPDATE counter SET n = n + 1');
-	ok(poll_until(60, sub {
+	ok(poll_until(sub {
 		($c->try_anyway(3, "SELECT query FROM pg_stat_activity WHERE backend_type = 'multimaster ${\ $c->applying_worker}'"))[0] =~ /^trying again: made up fault/m }),
 		"$code: pg_stat_activity says why");
 	sleep 2;
@@ -275,7 +275,7 @@ $c->sync;
 $c->query(3, q{SELECT heap_force_kill('lost'::regclass, ARRAY[(SELECT ctid FROM lost WHERE id = 42)])});
 $c->query(1, q{UPDATE lost SET v = 'c' WHERE id = 42});
 $c->query(1, q{UPDATE lost SET v = 'd' WHERE id = 41});
-ok(poll_until(20, sub { $c->status_of(3) eq 'disabled' }), 'a missing row stops the node');
+ok(poll_until(sub { $c->status_of(3) eq 'disabled' }), 'a missing row stops the node');
 like(status_text(3), qr/row of table .*public\.lost.* with \(id\)=\(42\) does not exist/, 'which says which row');
 is(($c->try_anyway(3, 'SELECT v FROM lost WHERE id = 41'))[0], 'a', 'and applies nothing more');
 $c->sync(1, 2);
@@ -285,7 +285,7 @@ is($c->query(1, 'SELECT v FROM lost WHERE id = 41'), 'e', 'the others go on');
 
 make_fault(2, '22012');
 $c->query(1, 'INSERT INTO f VALUES (22012)');
-ok(poll_until(20, sub { $c->status_of(2) eq 'disabled' }), 'an error that does not pass stops the node');
+ok(poll_until(sub { $c->status_of(2) eq 'disabled' }), 'an error that does not pass stops the node');
 like(status_text(2), qr/made up fault/, 'which says what it was');
 is(($c->try_anyway(2, 'SELECT count(*) FROM f WHERE id = 22012'))[0], '0', 'and did not skip it');
 

@@ -31,7 +31,7 @@ sub send_held
 	$s->query('SET multimaster.ddl_precedence = on') if $sql =~ /^ALTER/;
 	$holder->query($_) for 'BEGIN', 'SELECT FROM t WHERE id = 10000 FOR UPDATE';
 	$s->send($sql);
-	ok(poll_until(60, sub { $c->query(3, "SELECT count(*) $WAITS") == 1 && locks(2) > 0 }), "$sql: is under way elsewhere");
+	ok(poll_until(sub { $c->query(3, "SELECT count(*) $WAITS") == 1 && locks(2) > 0 }), "$sql: is under way elsewhere");
 	return ($s, $holder);
 }
 
@@ -44,9 +44,9 @@ for my $sql ('ALTER TABLE t ADD more int', 'UPDATE t SET v = v + 1')
 {
 	my ($s, $holder) = send_held($sql);
 	$c->query(1, "SELECT pg_cancel_backend($s->{backend})");
-	is($s->received_state(60), '57014', 'it is cancelled');
+	is($s->received_state, '57014', 'it is cancelled');
 	$holder->query('ROLLBACK');
-	ok(poll_until(20, sub { locks(2) + locks(3) == 0 }), 'the others let its locks go, while an older transaction is open');
+	ok(poll_until(sub { locks(2) + locks(3) == 0 }), 'the others let its locks go, while an older transaction is open');
 }
 $older->query($_) for 'UPDATE t SET v = 7 WHERE id = 1', 'COMMIT';
 is($c->query(2, "SELECT mtm.wait_for(" . $c->query(1, 'SELECT mtm.applied_index()') . "), mtm.transaction_status('$id')"), 't|committed',
@@ -58,7 +58,7 @@ $c->everywhere_is('SELECT sum(v) FROM t', 7, 'nothing else has happened');
 	my ($s, $holder) = send_held('ALTER TABLE t ADD again int');
 	$c->query(3, "SELECT pg_terminate_backend(pid) $WAITS");
 	$holder->query('ROLLBACK');
-	is($s->received_state(30), '', 'a node loses what it had carried out: it is sent again');
+	is($s->received_state, '', 'a node loses what it had carried out: it is sent again');
 	$c->everywhere_is('SELECT count(again) FROM t', 0, 'and is everywhere');
 }
 $c->is_identical('after all');

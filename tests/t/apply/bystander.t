@@ -56,7 +56,7 @@ sub set_gate
 sub wait_at_gate
 {
 	my ($node, $count, $session) = @_;
-	poll_until(60, sub {
+	poll_until(sub {
 		return 1 if $watcher{$node}->query("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") >= $count;
 		die "it has failed: $session->{buffer}" if !$session->is_busy && $session->{buffer} =~ /ERROR/;
 		return 0;
@@ -70,7 +70,7 @@ sub start_rival
 	my ($session, $sql) = @_;
 	my $waits = "SELECT wait_event_type = 'Lock' FROM pg_stat_activity WHERE pid = $session->{backend}";
 	$session->send($sql);
-	poll_until(15, sub { !$session->is_busy(0.02) || $watcher{ $session->{node} }->query($waits) eq 't' });
+	poll_until(sub { !$session->is_busy(0.02) || $watcher{ $session->{node} }->query($waits) eq 't' });
 	return $session;
 }
 
@@ -128,7 +128,7 @@ for my $level (qw(relaxed strict))
 		}
 		set_gate(0, $c->nodes);
 		is(join('', ($client{1}->receive)[1], grep { !($option{aborts} && /^40001/) } map { ($_->receive)[1] } @rivals), '', "$name succeeds");
-		poll_until(60, sub { $c->query(1, 'TABLE mtm.analyze_queue') eq '' }) if $sql =~ /ANALYZE/;
+		poll_until(sub { $c->query(1, 'TABLE mtm.analyze_queue') eq '' }) if $sql =~ /ANALYZE/;
 		$c->sync;
 	}
 
@@ -170,6 +170,6 @@ is($lagging->state($_), '', "on a node that lags: $_") for
 is($lagging->state($_), '57P03', "but no stale result of $_") for
 	'TABLE news', 'TABLE pg_stat_news', 'SELECT FROM pg_stat_activity, news', "SELECT table_to_xml('news', true, true, '') FROM pg_locks";
 set_gate(0, 2, 3);
-ok($c->wait_online(60), 'the nodes catch up');
+ok($c->wait_online, 'the nodes catch up');
 
 done_testing();

@@ -20,7 +20,7 @@ $c->script(1, "UPDATE t SET v = v + 1;\n" x 4);
 $c->sync(1, 2);
 $c->script(2, "UPDATE t SET v = v + 1;\n" x 4);
 $c->start($AWAY);
-ok(poll_until(120, sub { $c->status_of($AWAY) eq 'online' }), 'the node is online again');
+ok(poll_until(sub { $c->status_of($AWAY) eq 'online' }), 'the node is online again');
 $c->everywhere_is('SELECT count(*), sum(v) FROM t', '20000|160000', 'it has everything');
 $c->is_identical('after that');
 done_testing();

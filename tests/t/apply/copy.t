@@ -105,6 +105,6 @@ cmp_ok($biggest->{anon}, '<', $limit_kb, "UPDATE of all rows: $biggest->{title} 
 cmp_ok($biggest->{anon}, '<', $limit_kb, "DELETE of half the rows: $biggest->{title} at most $biggest->{anon} kB");
 $c->everywhere_is('SELECT count(*) FROM many', $rows - int($rows / 2), 'rows that are left');
 $c->is_identical('after COPY, UPDATE and DELETE');
-ok($c->wait_online(60), 'all online');
+ok($c->wait_online, 'all online');
 
 done_testing();

@@ -26,17 +26,17 @@ my $index = $c->query(1, 'SELECT mtm.applied_index()');
 
 $c->pause_appliers(3);
 kill 'CONT', $consensus;
-poll_until(60, sub { ($c->try_anyway(3, "SELECT commit_index >= $index FROM mtm.status()"))[0] eq 't' }) or timed_out('node 3 does not get the log');
+poll_until(sub { ($c->try_anyway(3, "SELECT commit_index >= $index FROM mtm.status()"))[0] eq 't' }) or timed_out('node 3 does not get the log');
 kill 'CONT', $applier;
 await_injection($c, 3);
-poll_until(60, sub {
+poll_until(sub {
 	($c->try_anyway(3, "SELECT awaited_pid FROM mtm.waits JOIN pg_stat_activity USING (pid) WHERE backend_type = 'multimaster trial applier'"))[0] eq $applier;
 }) or timed_out('the worker does not wait for the applier');
 inject($c, 3, '', 'off');
 
-is(($c->try_anyway(3, "SELECT mtm.wait_for($index, '30 s')"))[0], 't', 'the node applies the transaction')
+is(($c->try_anyway(3, "SELECT mtm.wait_for($index, '$TIMEOUT s')"))[0], 't', 'the node applies the transaction')
 	or die $c->try_anyway(3, 'SELECT code, text FROM mtm.problems()');
-$c->wait_online(60) or timed_out('node 3 does not return');
+$c->wait_online or timed_out('node 3 does not return');
 $c->everywhere_is('SELECT count(*) FROM t', 2000, 'all rows are there, once');
 
 done_testing();

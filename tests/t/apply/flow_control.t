@@ -48,7 +48,7 @@ sub logs
 {
 	my ($node, $pattern, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	poll_until(20, sub { $c->log($node) =~ $pattern });
+	poll_until(sub { $c->log($node) =~ $pattern });
 	return like($c->log($node), $pattern, $name);
 }
 
@@ -61,7 +61,7 @@ sub are_held
 	my ($n, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $waiting;
-	poll_until(20, sub { ($waiting = flow($SLOW, 'waiting')) == $n });
+	poll_until(sub { ($waiting = flow($SLOW, 'waiting')) == $n });
 	return is($waiting, $n, $name);
 }
 
@@ -86,7 +86,7 @@ is(flow($SLOW, 'max_apply_lag'), '00:00:00.3', 'the limit is shown');
 my $applier = process($SLOW, 'applier');
 kill 'STOP', $applier;
 $c->query(1, 'UPDATE own SET v = v + 1 WHERE id = 1');
-ok(poll_until(20, sub { flow($SLOW, 'paused') eq 't' }), 'the slow node holds back its commits')
+ok(poll_until(sub { flow($SLOW, 'paused') eq 't' }), 'the slow node holds back its commits')
 	or diag($c->query($SLOW, 'SELECT * FROM mtm.flow_control'));
 is(flow($SLOW, "apply_lag > max_apply_lag AND paused_since IS NOT NULL AND paused_time > '0'"), 't', 'and shows it');
 logs($SLOW, qr/commits on this node are throttled/, 'and its log tells');
@@ -114,16 +114,16 @@ are_held(2, 'a commit there that conflicts waits as well');
 # (a processor that is elsewhere for a moment makes any node pause as long)
 for my $node (1, 2)
 {
-	ok(poll_until(20, sub { flow($node, 'paused') eq 'f' }), "node $node is not paused");
+	ok(poll_until(sub { flow($node, 'paused') eq 'f' }), "node $node is not paused");
 }
 $c->sync(1, 2);
 $c->query(2, 'UPDATE own SET v = v + 1 WHERE id = 1') for 1 .. 20;
-is($c->query(1, 'SELECT mtm.wait_for(' . $c->query(2, 'SELECT mtm.applied_index()') . ", '30 s')"), 't', 'the others follow each other');
+is($c->query(1, 'SELECT mtm.wait_for(' . $c->query(2, 'SELECT mtm.applied_index()') . ", '$TIMEOUT s')"), 't', 'the others follow each other');
 
 kill 'CONT', $applier;
 is($doomed->received_state, '40001', 'the conflicting one gives way to the applier: no deadlock');
 is($waits->received_state, '', 'the other one commits when the node has caught up');
-ok(poll_until(20, sub { flow($SLOW, 'paused') eq 'f' }), 'not paused any more');
+ok(poll_until(sub { flow($SLOW, 'paused') eq 'f' }), 'not paused any more');
 is(flow($SLOW, "pauses >= 1 AND transactions_held >= 3 AND waiting = 0 AND paused_time > '1 s'"), 't', 'the pause is counted')
 	or diag($c->query($SLOW, 'SELECT * FROM mtm.flow_control'));
 $c->everywhere_is('SELECT string_agg(v::text, \' \' ORDER BY id) FROM own', '21 0 1', 'nothing was lost, nothing was done twice');
@@ -154,7 +154,7 @@ logs(1, qr/WARNING:  node $SLOW is far behind: \d+ MB of the replicated log are 
 	'the others warn at half of max_log_size');
 logs(1, qr/WARNING:  node $SLOW is far behind: .*, [89]\d % of/, 'and at 80 %');
 logs($SLOW, qr/WARNING:  this node is far behind/, 'so does the slow one');
-ok(poll_until(30, sub { $c->status_of($SLOW) eq 'disabled' }), 'the slow node leaves consensus');
+ok(poll_until(sub { $c->status_of($SLOW) eq 'disabled' }), 'the slow node leaves consensus');
 for my $node ($c->nodes)
 {
 	cmp_ok($largest{$node} / 1024**2, '<=', $MAX_LOG_MB + 4 * $SEGMENT_MB, "node $node: the log was bounded");
@@ -162,11 +162,11 @@ for my $node ($c->nodes)
 like(ask($SLOW, 'SELECT status_text FROM mtm.status()'), qr/rebuild needed/, 'and says what to do');
 is(catchup($SLOW, 'rebuild_needed'), 't', 'mtm.catchup shows it there');
 like(($c->try_anyway($SLOW, 'INSERT INTO t VALUES (0)'))[1], qr/^57P03/, 'it takes no writes');
-ok($c->wait_online(20, $_), "node $_ stays online") for 1, 2;
+ok($c->wait_online($_), "node $_ stays online") for 1, 2;
 # (by the machine perhaps, as they were before)
 in_time($slowest, '<', max(10, 10 * max(@quick)), 'no write on node 1 was held up');
 write_rows(5000) for 1 .. 4;
-ok(poll_until(20, sub { catchup(1, 'rebuild_needed') eq 't' }), 'the others show it, too')
+ok(poll_until(sub { catchup(1, 'rebuild_needed') eq 't' }), 'the others show it, too')
 	or diag($c->query(1, 'SELECT * FROM mtm.catchup'));
 logs(1, qr/WARNING:  node $SLOW must be rebuilt/, 'and log it');
 
@@ -174,7 +174,7 @@ logs(1, qr/WARNING:  node $SLOW must be rebuilt/, 'and log it');
 kill 'CONT', $applier;
 $c->kill($SLOW, 'KILL');
 $c->start($SLOW);
-ok(poll_until(30, sub { $c->status_of($SLOW) eq 'disabled' }), 'after a restart it is disabled again');
+ok(poll_until(sub { $c->status_of($SLOW) eq 'disabled' }), 'after a restart it is disabled again');
 like(ask($SLOW, 'SELECT status_text FROM mtm.status()'), qr/rebuild needed/, 'for the same reason');
 my $worker = process(1, 'consensus');
 open my $f, '<', "/proc/$worker/status" or die $!;

@@ -40,11 +40,11 @@ for my $sql ('CREATE INDEX ON t (tell(n))', 'CREATE INDEX CONCURRENTLY ON t (tel
 		$workers++;
 		$s->query("SET maintenance_work_mem = '$wanted'; SET max_parallel_maintenance_workers = $workers");
 		$s->query($sql);
-		ok(poll_until(30, sub { $c->log(2) =~ m{built with $used/$workers} }), "$sql with $wanted gets $used");
+		ok(poll_until(sub { $c->log(2) =~ m{built with $used/$workers} }), "$sql with $wanted gets $used");
 	}
 }
 $c->query(1, 'REINDEX TABLE t');
-ok(poll_until(30, sub { $c->log(2) =~ m{built with 10MB/2} }), 'the settings do not outlast their statement');
+ok(poll_until(sub { $c->log(2) =~ m{built with 10MB/2} }), 'the settings do not outlast their statement');
 $s->close;
 
 done_testing();

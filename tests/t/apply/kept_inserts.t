@@ -10,7 +10,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, set => [ 'multimaster.max_apply_delay=1min', 'multimaster.large_transaction_wait=10min', 'multimaster.heartbeat_recv_timeout=5s' ]);
+my $c = MtmCluster->new(nodes => 2, set => [ 'multimaster.max_apply_delay=1h', 'multimaster.large_transaction_wait=10min', 'multimaster.heartbeat_recv_timeout=5s' ]);
 
 # An index calls what only the writer of its rows may call
 $c->script(1, <<'SQL');
@@ -30,7 +30,7 @@ GRANT INSERT ON a TO alice;
 GRANT INSERT ON b TO bob;
 SQL
 $c->query(1, "BEGIN; SET LOCAL ROLE alice; INSERT INTO a VALUES (1), (2); SET LOCAL ROLE bob; INSERT INTO b VALUES (1); COMMIT");
-ok(poll_until(20, sub { $c->query(2, 'SELECT count(*) FROM b') == 1 }), 'rows of two writers in one transaction');
+ok(poll_until(sub { $c->query(2, 'SELECT count(*) FROM b') == 1 }), 'rows of two writers in one transaction');
 is($c->query(2, 'SELECT status FROM mtm.status()'), 'online', 'the node goes on');
 
 # Rows of two tables by turns.  Node 2 applies them early, up to one that a session there holds.
@@ -54,7 +54,7 @@ my ($large, $holder) = ($c->session(1), $c->relaxed_session(2));
 $holder->query($_) for 'BEGIN', "INSERT INTO d VALUES ($HELD)";
 $large->send("DO 'BEGIN FOR i IN 1 .. $ROWS LOOP INSERT INTO c VALUES (i); INSERT INTO d VALUES (i); END LOOP; END'");
 my $pid = '';
-poll_until(180, sub { ($pid = $c->query(2, "SELECT pid $APPLIER")) ne '' }) or die 'node 2 does not apply it early';
+poll_until(sub { ($pid = $c->query(2, "SELECT pid $APPLIER")) ne '' }) or die 'node 2 does not apply it early';
 my $memory = process_memory($pid);
 cmp_ok($memory, '<', 10_000, "memory does not grow with the rows: $memory kB");
 $holder->query('ROLLBACK');
@@ -72,7 +72,7 @@ sub in_one_batch
 	kill 'STOP', $applier;
 	my @indexes = eval {
 		my @done = map { $c->query(1, $_); $c->query(1, 'SELECT mtm.applied_index()') } @transactions;
-		poll_until(60, sub { $c->query(2, 'SELECT commit_index FROM mtm.status()') >= $done[-1] }) or die "node 2 does not learn of them\n";
+		poll_until(sub { $c->query(2, 'SELECT commit_index FROM mtm.status()') >= $done[-1] }) or die "node 2 does not learn of them\n";
 		@done;
 	};
 	kill 'CONT', $applier;
@@ -127,7 +127,7 @@ is($c->query(2, 'SELECT count(*) FROM loaded'), 7 * 5 * $ring, 'and is all there
 $c->query(2, 'ALTER SYSTEM SET wal_level = logical');
 $c->stop(2);
 $c->start(2);
-$c->wait_online(60) or die "node 2 does not come back\n";
+$c->wait_online or die "node 2 does not come back\n";
 $c->query(2, "SELECT pg_create_logical_replication_slot('changes', 'test_decoding')");
 in_one_batch(map { counted_event($_) } 30, 31);
 $c->query(2, 'CHECKPOINT');

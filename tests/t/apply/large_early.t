@@ -16,7 +16,7 @@ use Time::HiRes qw(sleep time);
 
 # However long the test takes to look, what is held is not given its place meanwhile
 my $c = MtmCluster->new(nodes => 3,
-	set => [ 'multimaster.max_apply_delay=1min', 'multimaster.large_transaction_wait=10min', 'max_prepared_transactions=10',
+	set => [ 'multimaster.max_apply_delay=1h', 'multimaster.large_transaction_wait=10min', 'max_prepared_transactions=10',
 	'multimaster.max_online_lag=-1' ]);
 
 my $ROWS = 20_000;
@@ -75,7 +75,7 @@ sub wait_held
 {
 	my (@nodes) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return ok(poll_until(60, sub { !grep { $c->query($_, "SELECT count(*) $EARLY AND wait_event_type = 'Lock'") == 0 } @nodes }),
+	return ok(poll_until(sub { !grep { $c->query($_, "SELECT count(*) $EARLY AND wait_event_type = 'Lock'") == 0 } @nodes }),
 		'it is applied early, up to what is locked');
 }
 
@@ -86,7 +86,7 @@ sub set_value
 	print $f "multimaster.$name = '$value'\n";
 	close $f;
 	$c->query($node, 'SELECT pg_reload_conf()');
-	return poll_until(30, sub { $c->query($node, "SHOW multimaster.$name") eq $value })
+	return poll_until(sub { $c->query($node, "SHOW multimaster.$name") eq $value })
 		|| die "node $node does not take $name = $value";
 }
 
@@ -95,7 +95,7 @@ sub wait_no_early
 {
 	my ($name, @nodes) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return ok(poll_until(40, sub { !grep { early_appliers($_) ne '0' } @nodes }), $name);
+	return ok(poll_until(sub { !grep { early_appliers($_) ne '0' } @nodes }), $name);
 }
 
 my $sum = 0;
@@ -118,10 +118,10 @@ sub sum_is
 	wait_held(2);
 	my $committed = sub { $c->query($_[0], "SELECT v FROM small WHERE node = $_[0]") };
 	my %then = map { $_ => $committed->($_) } $c->nodes;
-	ok(poll_until(60, sub { !grep { $committed->($_) < $then{$_} + 50 } $c->nodes }), 'others commit on every node meanwhile');
+	ok(poll_until(sub { !grep { $committed->($_) < $then{$_} + 50 } $c->nodes }), 'others commit on every node meanwhile');
 	sleep 4;
 	$holder->query('ROLLBACK');
-	is($s->received_state(120), '', 'a large transaction beside small ones');
+	is($s->received_state, '', 'a large transaction beside small ones');
 	my $seconds = time - $began;
 	sum_is($ROWS, 'it is everywhere');
 	my @results = $small->stop;
@@ -139,11 +139,11 @@ sub sum_is
 	wait_held(2);
 	my $local = $c->relaxed_session(2);
 	$local->send('UPDATE l SET v = v + 100 WHERE id = 1');
-	ok(poll_until(30, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'UPDATE l SET v = v + 100%' AND wait_event_type = 'Lock'") == 1 }), 'a local transaction waits for it');
+	ok(poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'UPDATE l SET v = v + 100%' AND wait_event_type = 'Lock'") == 1 }), 'a local transaction waits for it');
 	sum_is(0, 'nobody sees it yet');
 	$holder->query('ROLLBACK');
-	is($s->received_state(120), '', 'it commits');
-	is($local->received_state(60), '', 'then the local one does');
+	is($s->received_state, '', 'it commits');
+	is($local->received_state, '', 'then the local one does');
 	sum_is($ROWS + 100, 'both are everywhere');
 }
 
@@ -152,7 +152,7 @@ sub sum_is
 	set_value(2, 'max_apply_delay', '500ms');
 	my $holder = hold(2);
 	my $s = send_large(1, 'COMMIT', @ALL);
-	is($s->received_state(120), '', 'a large transaction while a row is locked elsewhere');
+	is($s->received_state, '', 'a large transaction while a row is locked elsewhere');
 	is($holder->state('COMMIT'), '40001', 'an idle transaction gives way');
 	sum_is($ROWS, 'it is everywhere');
 	set_value(2, 'max_apply_delay', '1min');
@@ -168,17 +168,17 @@ sub sum_is
 	# with a cluster-wide lock on the row, the large one would win
 	my $s = send_large(1, 'COMMIT', 'SET LOCAL multimaster.lock_waits = contended', @ALL);
 	wait_held(2);
-	ok(poll_until(30, sub { $c->query(3, "SELECT count(*) $EARLY AND wait_event_type = 'Extension'") == 1 }), 'node 3 waits for its turn');
+	ok(poll_until(sub { $c->query(3, "SELECT count(*) $EARLY AND wait_event_type = 'Extension'") == 1 }), 'node 3 waits for its turn');
 
 	# its own node would tell the others to give it up, before or after they have to
 	kill 'STOP', $s->{backend};
 	my $began = time;
 	is($first->state('COMMIT'), '', 'the earlier one commits');
-	ok(poll_until(30, sub { said(3, 'it blocked an earlier') > $before }), 'where the large one had been applied it is aborted');
+	ok(poll_until(sub { said(3, 'it blocked an earlier') > $before }), 'where the large one had been applied it is aborted');
 	kill 'CONT', $s->{backend};
 	sum_is(1000, 'it is everywhere');
 	in_time(time - $began, '<', 40, 'and waited for nobody');
-	is($s->received_state(120), '40001', 'the large one conflicts with it');
+	is($s->received_state, '40001', 'the large one conflicts with it');
 	wait_no_early('nobody applies it any more', 2, 3);
 	is(said(3, 'it blocked an earlier'), $before + 1, 'it was aborted once');
 	sum_is(0, 'only the earlier one is there');
@@ -188,7 +188,7 @@ sub sum_is
 {
 	my $holder = hold(3);
 	my $s = send_large(1, 'COMMIT', "SET LOCAL multimaster.large_transaction_wait = '100ms'", @ALL);
-	is($s->received_state(60), '', 'a large transaction waits no longer than large_transaction_wait');
+	is($s->received_state, '', 'a large transaction waits no longer than large_transaction_wait');
 	$c->sync;
 	is($holder->state('COMMIT'), '40001', 'who was in its way must give way then');
 	sum_is($ROWS, 'it is everywhere');
@@ -200,7 +200,7 @@ sub sum_is
 	$ddl->query('BEGIN; ALTER TABLE l ADD COLUMN first int');
 	$s->send('UPDATE l SET v = v + 1');
 	ok($s->is_busy(0.5), 'a large transaction waits for DDL');
-	is($ddl->state('COMMIT') . $s->received_state(120), '', 'both commit');
+	is($ddl->state('COMMIT') . $s->received_state, '', 'both commit');
 	sum_is($ROWS, 'it is everywhere');
 }
 
@@ -214,7 +214,7 @@ sub sum_is
 	my $s = send_large(2, 'COMMIT', @ALL);
 	wait_held(1);
 	is($ddl->state('COMMIT'), '', 'a change of the table commits');
-	is($s->received_state(120), '40001', 'the large transaction does not');
+	is($s->received_state, '40001', 'the large transaction does not');
 	wait_no_early('nobody applies it any more', 1, 3);
 	set_value(2, 'max_apply_delay', '1min');
 	$c->everywhere_is('SELECT sum(added), sum(v) FROM l', 7 * $ROWS . "|$sum", 'the table has changed everywhere');
@@ -224,7 +224,7 @@ sub sum_is
 {
 	my $a = send_large(1, 'COMMIT', "UPDATE l SET v = v + 1 WHERE id <= $MIDDLE");
 	my $b = send_large(2, 'COMMIT', "UPDATE l SET v = v + 1 WHERE id > $MIDDLE");
-	is($_->received_state(120), '', 'two at once') for $a, $b;
+	is($_->received_state, '', 'two at once') for $a, $b;
 	sum_is($ROWS, 'both are everywhere');
 }
 
@@ -237,7 +237,7 @@ sub sum_is
 		$s->query($_) for 'BEGIN', @ALL;
 	}
 	$_->send('COMMIT') for @both;
-	my @states = sort map { $_->received_state(120) } @both;
+	my @states = sort map { $_->received_state } @both;
 	is("@states", ' 40001', 'of two that conflict one commits');
 	sum_is($ROWS, 'which is everywhere');
 	set_value($_, 'max_apply_delay', '1min') for 1, 2;
@@ -248,15 +248,15 @@ sub sum_is
 	my $why = 'it has statements other than row changes';
 	my $before = said(2, $why);
 	my $s = send_large(1, 'COMMIT', 'CREATE TABLE made (LIKE l INCLUDING ALL)', 'INSERT INTO made SELECT * FROM l');
-	is($s->received_state(120), '', 'with DDL');
+	is($s->received_state, '', 'with DDL');
 	$c->everywhere_is('SELECT count(*) FROM made', $ROWS, 'it is everywhere');
 	is(said(2, $why), $before, 'and did not have to wait');
 	$s = send_large(1, 'COMMIT', 'NOTIFY before', 'UPDATE made SET v = -1', "SELECT pg_notify('after', 'x')");
-	is($s->received_state(120), '', 'with NOTIFY');
+	is($s->received_state, '', 'with NOTIFY');
 	$c->everywhere_is('SELECT count(*) FROM made WHERE v = -1', $ROWS, 'it is applied everywhere');
 	is(said(2, $why), $before, 'and did not have to wait either');
 	$s = send_large(1, 'COMMIT', 'UPDATE made SET v = v + 1', 'TRUNCATE plain');
-	is($s->received_state(120), '', 'with TRUNCATE');
+	is($s->received_state, '', 'with TRUNCATE');
 	$c->everywhere_is('SELECT (SELECT count(*) FROM made), (SELECT count(*) FROM plain)', "$ROWS|0", 'it is everywhere, too');
 	is(said(2, $why), $before, 'and did not have to wait');
 }
@@ -269,7 +269,7 @@ sub sum_is
 	wait_held(3);
 	is(early_appliers(2), 0, 'with large_transaction_workers = 0 none is applied early');
 	$holder->query('ROLLBACK');
-	is($s->received_state(120), '', 'it commits');
+	is($s->received_state, '', 'it commits');
 	sum_is($ROWS, 'it is everywhere');
 	set_value(2, 'large_transaction_workers', 2);
 }
@@ -278,7 +278,7 @@ sub sum_is
 {
 	my $before = said(2) + said(3);
 	my $s = send_large(1, "PREPARE TRANSACTION 'large'", @ALL);
-	is($s->received_state(120), '', 'a large transaction is prepared');
+	is($s->received_state, '', 'a large transaction is prepared');
 	$c->everywhere_is('SELECT gid FROM pg_prepared_xacts', 'large', 'on all nodes');
 	is(said(2) + said(3), $before, 'before its turn');
 	sum_is(0, 'nobody sees it');
@@ -296,7 +296,7 @@ sub sum_is
 	$s->send('COMMIT');
 	wait_held(3);
 	$c->query(1, "SELECT pg_cancel_backend($pid)");
-	is($s->received_state(60), '57014', 'it is cancelled');
+	is($s->received_state, '57014', 'it is cancelled');
 	wait_no_early('the others roll it back', 2, 3);
 	is($c->session($_)->state('UPDATE l SET v = v + 1 WHERE id = 1'), '', 'its rows are free') for 2, 3;
 	$holder->query('ROLLBACK');
@@ -312,7 +312,7 @@ sub sum_is
 	$c->home->query($leader, 'SELECT mtm.set_leader(' . ($leader % 3 + 1) . ')');
 	wait_held(3);
 	$holder->query('ROLLBACK');
-	is($s->received_state(120), '', 'the leader changes while it is applied');
+	is($s->received_state, '', 'the leader changes while it is applied');
 	sum_is($ROWS, 'it is everywhere');
 }
 
@@ -327,9 +327,9 @@ for my $case (
 	wait_held(3);
 	my $pid = $c->query(3, "SELECT pid $EARLY");
 	$harm->();
-	ok(poll_until(40, sub { $c->query(3, "SELECT count(*) $EARLY AND pid = $pid") == 0 }), "$who is terminated");
+	ok(poll_until(sub { $c->query(3, "SELECT count(*) $EARLY AND pid = $pid") == 0 }), "$who is terminated");
 	$holder->query('ROLLBACK');
-	is($s->received_state(120), '', 'it commits');
+	is($s->received_state, '', 'it commits');
 	sum_is($ROWS, 'it is everywhere');
 }
 
@@ -339,9 +339,9 @@ for my $case (
 	my $s = send_large(1, 'COMMIT', @ALL);
 	wait_held(3);
 	$c->kill(3);
-	is($s->received_state(120), '', 'a node is killed while it applies');
+	is($s->received_state, '', 'a node is killed while it applies');
 	$c->start(3);
-	ok($c->wait_online(120), 'it is back');
+	ok($c->wait_online, 'it is back');
 	sum_is($ROWS, 'and has it');
 }
 
@@ -351,12 +351,12 @@ for my $case (
 	my $s = send_large(1, 'COMMIT', @ALL);
 	wait_held(3);
 	$c->kill(1);
-	isnt($s->received_state(60), '', 'its node is killed');
+	isnt($s->received_state, '', 'its node is killed');
 	wait_no_early('the others roll it back', 2, 3);
 	is($c->session(2)->state('UPDATE l SET v = v + 1 WHERE id = 1'), '', 'its rows are free');
 	$holder->query('ROLLBACK');
 	$c->start(1);
-	ok($c->wait_online(120), 'its node is back');
+	ok($c->wait_online, 'its node is back');
 	sum_is(1, 'nothing of it is left');
 }
 $c->is_identical('after all');

@@ -43,7 +43,7 @@ sub slowdown_becomes
 	my ($node, $percent, $name) = @_;
 	my $seen;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	poll_until(60, sub { ($seen = slowdown($node)) == $percent });
+	poll_until(sub { ($seen = slowdown($node)) == $percent });
 	return is($seen, $percent, $name);
 }
 
@@ -69,7 +69,7 @@ is(slowdown(1), 0, 'nobody pauses while all are online');
 $c->kill($AWAY);
 my $stop_writer = start_writer();
 # It is not to be online at once
-ok(poll_until(60, sub { $c->query(1, 'SELECT count(*) FROM t') > 450 }), 'a node misses some');
+ok(poll_until(sub { $c->query(1, 'SELECT count(*) FROM t') > 450 }), 'a node misses some');
 is(slowdown(1), 0, 'nobody pauses for a node that is not there');
 
 $c->start($AWAY);
@@ -95,7 +95,7 @@ slowdown_becomes(1, 30, 'it gets on again');
 
 $stop_writer->();
 rest_s(0);
-ok($c->wait_online(60), 'it is online');
+ok($c->wait_online, 'it is online');
 slowdown_becomes(1, 0, 'nobody pauses any more');
 $c->is_identical('after that');
 done_testing();

@@ -31,7 +31,7 @@ sub searched
 	my ($scans_before, $rows_before) = split /\|/, $c->query(2, $counts);
 	my $rows = $c->query(1, "WITH changed AS ($sql RETURNING 1) SELECT count(*) FROM changed");
 	my ($scans, $rows_after);
-	poll_until(60, sub { ($scans, $rows_after) = split /\|/, $c->query(2, $counts); $rows_after >= $rows_before + $rows })
+	poll_until(sub { ($scans, $rows_after) = split /\|/, $c->query(2, $counts); $rows_after >= $rows_before + $rows })
 		or die "node 2 does not count the rows of $sql\n";
 	return ($scans - $scans_before) / $rows;
 }
@@ -92,10 +92,10 @@ $c->stop(2);
 $c->query(1, 'UPDATE merged SET v = 1 WHERE id <= 2000; DELETE FROM merged WHERE id > 2000');
 $c->stop(1);
 $c->start(2);
-$c->wait_online(60, 2);
+$c->wait_online(2);
 $c->query(2, 'DELETE FROM merged WHERE id % 50 = 0');
 $c->start(1);
-$c->wait_online(60);
+$c->wait_online;
 $c->everywhere_is('SELECT count(*), sum(v) FROM merged', '3920|3920', 'a run is merged with what another node has deleted');
 $c->is_identical('merged');
 

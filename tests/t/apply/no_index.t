@@ -76,7 +76,7 @@ sub reads_at_most
 	my $stats = "FROM pg_stat_user_tables WHERE relname = '$table'";
 	$c->query(1, $sql);
 	$c->sync;
-	ok(poll_until(60, sub { $c->query(2, "SELECT n_tup_upd + n_tup_del >= $changes $stats") eq 't' }), "$name: statistics are reported");
+	ok(poll_until(sub { $c->query(2, "SELECT n_tup_upd + n_tup_del >= $changes $stats") eq 't' }), "$name: statistics are reported");
 	cmp_ok($c->query(2, "SELECT seq_tup_read + coalesce(idx_tup_fetch, 0) $stats"), '<=', $limit, "$name: rows read");
 	same($table, $c->query(1, "SELECT count(*) FROM $table"), $name);
 	return;
@@ -110,7 +110,7 @@ INSERT INTO account SELECT 0, 0, generate_series(1, 5000)});
 # leaves up to 64 empty pages at the end, which have room for all 5,000.
 reads_at_most('big', shuffled('big', 'UPDATE big SET b = 2', 30) . 'DELETE FROM big WHERE b = 2',
 	10_000, postgres_version() >= 16 ? 155_000 : 150_300, 'more rows than fit in maintenance_work_mem');
-ok(poll_until(60, sub { $c->query(2, 'SELECT count(*) = 0 FROM pg_ls_tmpdir()') eq 't' }), 'temporary files are removed');
+ok(poll_until(sub { $c->query(2, 'SELECT count(*) = 0 FROM pg_ls_tmpdir()') eq 't' }), 'temporary files are removed');
 reads_at_most('low', shuffled('low', 'UPDATE low SET v = v || kind', 2), 5000, 12_500, 'an index of two values');
 reads_at_most('unhashable', shuffled('unhashable', 'DELETE FROM unhashable', 2), 500, 1000, 'long values and types without a hash function');
 reads_at_most('account', shuffled('account', 'DELETE FROM account', 100), 50, 50, 'a unique index beside a wider one');

@@ -48,7 +48,7 @@ sub await
 {
 	my ($sql, $expected) = @_;
 	my $got;
-	poll_until(60, sub { ($got = $observer->query($sql)) eq $expected }) or timed_out("$sql: '$got', not '$expected'");
+	poll_until(sub { ($got = $observer->query($sql)) eq $expected }) or timed_out("$sql: '$got', not '$expected'");
 	return;
 }
 
@@ -65,7 +65,7 @@ sub close_gate
 	my $applied = sub { $observer->query('SELECT coalesce(sum(transactions), 0) FROM mtm.apply_workers') };
 
 	# An idle worker may still be starting, or belong to another database
-	poll_until(60, sub {
+	poll_until(sub {
 		my $earlier = $applied->();
 		$writer->query('INSERT INTO gated VALUES (0)');
 		$c->sync;
@@ -109,7 +109,7 @@ $writer->query(append('c'));
 runs_are('working, commit order');
 is($local->state('COMMIT'), '40001', 'a worker aborts a conflicting transaction before its own turn');
 $local->send("INSERT INTO t VALUES (3, '')");
-poll_until(60, sub { $writer->query('SELECT count(*) FROM t') == 3 }) or timed_out('the local transaction is not ordered');
+poll_until(sub { $writer->query('SELECT count(*) FROM t') == 3 }) or timed_out('the local transaction is not ordered');
 $writer->query($_) for "UPDATE t SET v = 'later' WHERE id = 3", "INSERT INTO t VALUES (4, '')";
 runs_are('working, commit order, dependency, commit order');
 open_gate();
@@ -119,7 +119,7 @@ is($observer->query('SELECT v FROM t WHERE id = 3'), 'later', 'and the next run 
 close_gate();
 my $leaver = $c->relaxed_session(2);
 $leaver->send("INSERT INTO t VALUES (5, '')");
-poll_until(60, sub { $writer->query('SELECT count(*) FROM t') == 5 }) or timed_out('the local transaction is not ordered');
+poll_until(sub { $writer->query('SELECT count(*) FROM t') == 5 }) or timed_out('the local transaction is not ordered');
 $writer->query("UPDATE t SET v = 'later' WHERE id = 5");
 runs_are('working, dependency');
 $observer->query("SELECT pg_terminate_backend($leaver->{backend}, 30000)");
@@ -139,7 +139,7 @@ $writer->query("NOTIFY news, '$_'") for qw(one one two);
 runs_are('working, commit order, commit order, commit order');
 open_gate();
 my @payloads;
-poll_until(60, sub { push(@payloads, $local->query('SELECT') =~ /with payload "(\w+)"/g) >= 3 });
+poll_until(sub { push(@payloads, $local->query('SELECT') =~ /with payload "(\w+)"/g) >= 3 });
 is("@payloads", 'one one two', 'notifications are no barrier, and all arrive in order');
 
 my $before = rollbacks();
@@ -198,7 +198,7 @@ for my $session (@comparing)
 	$writer->query(append('e')) for 1 .. 2;
 	my $index = $log_end->();
 	$session->send("SELECT verdict FROM mtm.verify_tables('{t}')");
-	poll_until(60, sub { $log_end->() > $index }) or timed_out('no mark is committed');
+	poll_until(sub { $log_end->() > $index }) or timed_out('no mark is committed');
 }
 my $last_mark = $log_end->();
 open_gate();

@@ -35,10 +35,10 @@ sub departures { return scalar(() = $c->log($_[0]) =~ /stops serving clients/g);
 sub is_left_behind
 {
 	my ($name) = @_;
-	return ok(poll_until(30, sub { health(3) eq '503 503 503' }), "$level, $name: the health checks fail");
+	return ok(poll_until(sub { health(3) eq '503 503 503' }), "$level, $name: the health checks fail");
 }
 
-sub returns { return ok($c->wait_online(60) && poll_until(30, sub { health(3) eq '200 200 200' }), "$level, $_[0]: the node returns"); }
+sub returns { return ok($c->wait_online && poll_until(sub { health(3) eq '200 200 200' }), "$level, $_[0]: the node returns"); }
 
 # The first statement begins while the node still counts as online
 sub nobody_waits
@@ -56,7 +56,7 @@ sub suspended_applier
 	$c->pause_appliers(3);
 	nobody_waits('suspended applier on the leader', 'ALTER TABLE t ADD first int');
 	is_left_behind('suspended applier');
-	ok(poll_until(30, sub { $c->query(1, 'SELECT writer_id IN (1, 2) FROM mtm.status()') eq 't' }), 'another node becomes the writer');
+	ok(poll_until(sub { $c->query(1, 'SELECT writer_id IN (1, 2) FROM mtm.status()') eq 't' }), 'another node becomes the writer');
 	for my $uri ($c->uri(3), $c->uri(3) . ' user=exporter')
 	{
 		my $s = MtmSession->new($uri);
@@ -85,10 +85,10 @@ sub blocked_row
 	my $s = $c->session(3);
 	my $index = $admin->query('SELECT mtm.applied_index()');
 	release(3);
-	$s->query("SELECT mtm.wait_for($index, '60 s')");
+	$s->query("SELECT mtm.wait_for($index, '$TIMEOUT s')");
 	hold(3);
 	slow_row();
-	ok(poll_until(30, sub { $s->query("SELECT apply_lag > '2 s' FROM mtm.flow_control") eq 't' }), 'it lags again');
+	ok(poll_until(sub { $s->query("SELECT apply_lag > '2 s' FROM mtm.flow_control") eq 't' }), 'it lags again');
 	in_time(departures(3), '<=', $before, 'and was not online in between');
 	release(3);
 	return returns('blocked row');
@@ -99,15 +99,15 @@ sub frozen_server
 	# An old snapshot keeps the build on node 3 from finishing, so the session keeps asking that node
 	my $s = $c->session(3, setup => [ 'BEGIN ISOLATION LEVEL REPEATABLE READ', 'SELECT 1' ]);
 	$admin->send('CREATE INDEX CONCURRENTLY ON t (id)');
-	poll_until(60, sub { $c->query(3, "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT mtm.build_state%'") })
+	poll_until(sub { $c->query(3, "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT mtm.build_state%'") })
 		or timed_out('node 3 is not asked about its build');
 	$c->kill(3, 'STOP');
-	is(($c->try(2, "SET statement_timeout = '40s'; ALTER TABLE slow ADD frozen int"))[1], '', "$level, frozen server: DDL");
+	is(($c->try(2, "SET statement_timeout = '$TIMEOUT s'; ALTER TABLE slow ADD frozen int"))[1], '', "$level, frozen server: DDL");
 	is($admin->received_state, '', 'a call that was under way ends');
 	nobody_waits('frozen server', 'TRUNCATE t');
 	$c->kill(3, 'CONT');
 	$s->close;
-	poll_until(60, sub { $c->query(1, 'SELECT cardinality(gen_members_online) FROM mtm.status()') == 3 });
+	poll_until(sub { $c->query(1, 'SELECT cardinality(gen_members_online) FROM mtm.status()') == 3 });
 	return returns('frozen server');
 }
 
@@ -120,7 +120,7 @@ sub no_connections
 	$admin->send('ALTER TABLE t ADD crowded int');
 	if ($level eq 'strict')
 	{
-		poll_until(30, sub { $refusals->() > $before || !$admin->is_busy(0.01) });
+		poll_until(sub { $refusals->() > $before || !$admin->is_busy(0.01) });
 		is(($c->try(1, "SET lock_timeout = '1s'; TABLE t"))[1], '', 'the table is not locked while DDL waits for a connection');
 	}
 	$bystander->keeps_committing("$level, no free connection");
@@ -134,9 +134,9 @@ sub own_maintenance
 	$c->query(3, "SELECT mtm.set_service('out')");
 	hold(3);
 	$admin->send('REINDEX TABLE slow');
-	poll_until(60, sub { $c->query(3, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") }) or timed_out('no rebuild');
+	poll_until(sub { $c->query(3, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") }) or timed_out('no rebuild');
 	slow_row();
-	ok(poll_until(30, sub { $c->status_of(3) eq 'catchup' }), 'a drained node is left behind during maintenance');
+	ok(poll_until(sub { $c->status_of(3) eq 'catchup' }), 'a drained node is left behind during maintenance');
 	release(3);
 	is($admin->received_state, '', 'REINDEX ends');
 	is($c->status_of(3), 'online', 'and the node is back in time for the next statement');
@@ -152,7 +152,7 @@ sub own_table_lock
 	slow_row();
 	$s->send('COMMIT');
 	local $ENV{PGOPTIONS} = '-c multimaster.read_consistency=local';
-	poll_until(60, sub { $c->query(3, "SELECT wait_event_type FROM pg_stat_activity WHERE pid = $s->{backend}") eq 'Extension' })
+	poll_until(sub { $c->query(3, "SELECT wait_event_type FROM pg_stat_activity WHERE pid = $s->{backend}") eq 'Extension' })
 		or timed_out('COMMIT does not wait');
 	limit_lag(3, '1s');
 	is($admin->query('SELECT count(*) FROM t WHERE id = 0'), 1, 'a commit on the sick node does not keep its table locked');
@@ -167,7 +167,7 @@ sub lag_together
 	limit_lag(2, '1s');
 	hold($_) for 2, 3;
 	slow_row();
-	ok(poll_until(30, sub { $c->query(2, "SELECT apply_lag > '2.5 s' FROM mtm.flow_control") eq 't' }), 'two nodes lag together');
+	ok(poll_until(sub { $c->query(2, "SELECT apply_lag > '2.5 s' FROM mtm.flow_control") eq 't' }), 'two nodes lag together');
 	is(join(' ', map { $c->status_of($_) } $c->nodes), 'online online online', 'and stay online');
 	limit_lag(2, '1min');
 	release(2);
@@ -194,7 +194,7 @@ CREATE USER application;
 GRANT SELECT ON t TO PUBLIC;
 SQL
 	$c->set_leader(1);
-	$admin = $c->session(1, setup => [ "SET statement_timeout = '40s'", "SET multimaster.commit_wait = 'all'" ]);
+	$admin = $c->session(1, setup => [ "SET statement_timeout = '$TIMEOUT s'", "SET multimaster.commit_wait = 'all'" ]);
 	$bystander = MtmBystander->new($c, 1, 2);
 
 	no_connections();

@@ -47,7 +47,7 @@ sub ends_elsewhere
 {
 	my ($name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return ok(poll_until(60, sub { writes_early(2) + writes_early(3) == 0 }), $name);
+	return ok(poll_until(sub { writes_early(2) + writes_early(3) == 0 }), $name);
 }
 
 sub new_table
@@ -76,7 +76,7 @@ sub stream_half
 	my ($name, $sql, @before) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my @sessions = send_half($sql // insert('works(g)'), @before);
-	ok(poll_until(60, sub { writes_early(2) == 1 && writes_early(3) == 1 }), "$name: it is applied while it runs");
+	ok(poll_until(sub { writes_early(2) == 1 && writes_early(3) == 1 }), "$name: it is applied while it runs");
 	return @sessions;
 }
 
@@ -85,7 +85,7 @@ sub finishes
 	my ($s, $gate, $name, $width) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	$gate->close;
-	is($s->received_state(120), '', $name);
+	is($s->received_state, '', $name);
 	return $c->everywhere_is('SELECT count(*), count(DISTINCT id), min(length(s)) FROM t', "$ROWS|$ROWS|" . ($width // 400), 'all nodes have its rows');
 }
 
@@ -101,7 +101,7 @@ sub was_written_once
 	my ($s, $gate) = stream_half('INSERT');
 	$c->everywhere_is('SELECT count(*) FROM t', 0, 'nobody sees it yet');
 	is($c->session($_)->state("INSERT INTO other VALUES ($_)"), '', "node $_ commits meanwhile") for $c->nodes;
-	is($c->session(2)->state("INSERT INTO other SELECT g, repeat('o', 400) FROM generate_series(100, 10000) g", 120), '',
+	is($c->session(2)->state("INSERT INTO other SELECT g, repeat('o', 400) FROM generate_series(100, 10000) g"), '',
 		'a large one, too');
 	finishes($s, $gate, 'it commits');
 	was_written_once();
@@ -122,10 +122,10 @@ for my $case ([ 'BEGIN', 'in a transaction block' ], [ 'SET multimaster.stream_i
 	new_table();
 	my $before = $c->query(1, 'SELECT mtm.applied_index()');
 	my ($s, $gate) = send_half(insert('waits(g)'), $case->[0]);
-	ok(poll_until(60, sub { $c->query(1, "SELECT wait_event FROM pg_stat_activity WHERE pid = $s->{backend}") eq 'advisory' }), 'half of it is done');
+	ok(poll_until(sub { $c->query(1, "SELECT wait_event FROM pg_stat_activity WHERE pid = $s->{backend}") eq 'advisory' }), 'half of it is done');
 	is($c->query(1, 'SELECT mtm.applied_index()'), $before, "nothing is sent $case->[1]");
 	$gate->close;
-	is($s->received_state(120), '', 'it ends');
+	is($s->received_state, '', 'it ends');
 	$s->query('COMMIT');
 }
 
@@ -136,12 +136,12 @@ for my $case ([ 'BEGIN', 'in a transaction block' ], [ 'SET multimaster.stream_i
 	my ($second, $second_gate) = ($c->session(2), $c->session(2));
 	$second_gate->query('SELECT pg_advisory_lock(1), pg_sleep(0.5)');
 	$second->send("INSERT INTO other SELECT $ROWS + waits(g), repeat('o', 400) FROM generate_series(1, $MIDDLE) g");
-	ok(poll_until(60, sub { $c->query(2, "SELECT wait_event FROM pg_stat_activity WHERE pid = $second->{backend}") eq 'advisory' }),
+	ok(poll_until(sub { $c->query(2, "SELECT wait_event FROM pg_stat_activity WHERE pid = $second->{backend}") eq 'advisory' }),
 		'on another node');
 	$c->sync;
 	is(writes_early(1) . writes_early(3), '01', 'it takes no early applier before its COMMIT');
 	$second_gate->close;
-	is($second->received_state(120), '', 'it commits');
+	is($second->received_state, '', 'it commits');
 	finishes($s, $gate, 'and so does the first');
 	$c->query(2, "DELETE FROM other WHERE id > $ROWS");
 }
@@ -163,11 +163,11 @@ for my $case ([ 'BEGIN', 'in a transaction block' ], [ 'SET multimaster.stream_i
 	my ($s, $gate) = stream_half('it fails', insert("works(g) + 0 / (g - $ROWS)"));
 	my $waiter = $c->session(2);
 	$waiter->send("INSERT INTO t VALUES (1, 'two')");
-	ok(poll_until(60, sub { $c->query(2, "SELECT wait_event_type FROM pg_stat_activity WHERE pid = $waiter->{backend}") eq 'Lock' }),
+	ok(poll_until(sub { $c->query(2, "SELECT wait_event_type FROM pg_stat_activity WHERE pid = $waiter->{backend}") eq 'Lock' }),
 		'who wants one of its keys waits for it');
 	$gate->close;
-	is($s->received_state(120), '22012', 'its last row fails');
-	is($waiter->received_state(60), '', 'then the key is free');
+	is($s->received_state, '22012', 'its last row fails');
+	is($waiter->received_state, '', 'then the key is free');
 	ends_elsewhere('the others roll it back');
 	$c->everywhere_is('SELECT id, s FROM t', '1|two', 'nothing of it is left');
 }
@@ -179,10 +179,10 @@ for my $case ([ 'BEGIN', 'in a transaction block' ], [ 'SET multimaster.stream_i
 	my $applier = $c->worker_pid(3, 'applier');
 	kill 'STOP', $applier;
 	$gate->query("SELECT pg_cancel_backend($s->{backend})");
-	my $state = $s->received_state(60);
+	my $state = $s->received_state;
 	my (undef, $error) = $c->try(2, "INSERT INTO t SELECT g, 'two' FROM generate_series(1, 4000) g");
 	my $index = $c->query(2, 'SELECT mtm.applied_index()');
-	poll_until(10, sub { ($c->try_anyway(3, 'SELECT commit_index FROM mtm.status()'))[0] >= $index });
+	poll_until(sub { ($c->try_anyway(3, 'SELECT commit_index FROM mtm.status()'))[0] >= $index });
 	kill 'CONT', $applier;
 	is("$state$error", '57014', 'and its keys are taken');
 	ends_elsewhere('the others roll it back');
@@ -194,7 +194,7 @@ for my $case ([ 'BEGIN', 'in a transaction block' ], [ 'SET multimaster.stream_i
 {
 	new_table();
 	my ($s, $gate) = send_half(insert('waits(g)'));
-	ok(poll_until(60, sub { count_in_log(1, 'no longer sent while its statement runs: it waits') == 1 }), 'one that waits is not streamed for long');
+	ok(poll_until(sub { count_in_log(1, 'no longer sent while its statement runs: it waits') == 1 }), 'one that waits is not streamed for long');
 	ends_elsewhere('the others let its keys go');
 	finishes($s, $gate, 'it commits all the same');
 	is(in_turn(), 0, 'and is applied before its turn');
@@ -227,9 +227,9 @@ for my $ddl ('ALTER TABLE t ADD more int DEFAULT 7', 'CREATE UNIQUE INDEX CONCUR
 	$other->send($ddl);
 	ok($other->is_busy(1), 'the statement of another node waits for it');
 	$gate->close;
-	my $state = $s->received_state(120);
+	my $state = $s->received_state;
 	like($state, qr/^(40001)?$/, 'it commits, or is to be repeated');
-	is($other->received_state(120), '', 'the statement ends');
+	is($other->received_state, '', 'the statement ends');
 	$c->everywhere_is('SET enable_seqscan = off; SELECT count(*) FROM t WHERE -id < 0', $state eq '' ? $ROWS : 0, 'all nodes have what its client was told');
 }
 
@@ -247,7 +247,7 @@ for my $ddl ('ALTER TABLE t ADD more int DEFAULT 7', 'CREATE UNIQUE INDEX CONCUR
 	my $pid = $c->worker_pid(1, 'consensus');
 	$c->query(1, "SELECT pg_terminate_backend($pid)");
 	ends_elsewhere('the others roll it back');
-	ok($c->wait_online(60), 'the node is online again');
+	ok($c->wait_online, 'the node is online again');
 	finishes($s, $gate, 'it is sent again');
 }
 
@@ -257,7 +257,7 @@ for my $ddl ('ALTER TABLE t ADD more int DEFAULT 7', 'CREATE UNIQUE INDEX CONCUR
 	$c->kill(1);
 	ends_elsewhere('the others roll it back');
 	$c->start(1);
-	ok($c->wait_online(120), 'its node is back');
+	ok($c->wait_online, 'its node is back');
 	$c->everywhere_is('SELECT count(*) FROM t', 0, 'nothing of it is left');
 }
 $c->is_identical('after all');

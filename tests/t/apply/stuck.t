@@ -49,7 +49,7 @@ sub becomes
 	my ($state, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $now;
-	poll_until(30, sub { ($now = $c->status_of($STUCK)) eq $state });
+	poll_until(sub { ($now = $c->status_of($STUCK)) eq $state });
 	return is($now, $state, $name);
 }
 
@@ -68,7 +68,7 @@ $c->sync;
 kill 'STOP', $applier;
 my $began = time;
 my $changes = $c->session(1);
-$changes->query("SET statement_timeout = '60s'");
+$changes->query("SET statement_timeout = '$TIMEOUT s'");
 is($changes->state('CREATE TABLE made_without (id int PRIMARY KEY)'), '', 'DDL waits for its node, but not for ever');
 cmp_ok(time - $began, '>', 3, 'as long as it may pass');
 is($c->status_of($STUCK), 'stuck', 'it is stuck then');
@@ -97,10 +97,10 @@ is($c->query(1, "SELECT mtm.transaction_status('$id')"), 'committed', 'which is 
 my $monitor = 'SET ROLE pg_monitor; SELECT status_text FROM mtm.status()';
 like(ask($STUCK, $monitor), qr/attic/, 'everybody may know of a full disk');
 ask($STUCK, 'UPDATE full_disk SET a = 2');
-ok(poll_until(30, sub { ask($STUCK, 'SELECT status_text FROM mtm.status()') =~ /secret/ }), 'a superuser sees an error with values');
+ok(poll_until(sub { ask($STUCK, 'SELECT status_text FROM mtm.status()') =~ /secret/ }), 'a superuser sees an error with values');
 like(ask($STUCK, $monitor), qr/^(?!.*secret).*error 40001/, 'others see only its SQLSTATE');
 ask($STUCK, 'UPDATE full_disk SET a = 1');
-ok(poll_until(30, sub { ask($STUCK, $monitor) =~ /attic/ }), 'the disk is full again');
+ok(poll_until(sub { ask($STUCK, $monitor) =~ /attic/ }), 'the disk is full again');
 
 my (undef, $error) = $c->try($STUCK, 'SELECT count(*) FROM t');
 like($error, qr/this node accepts no sessions: an error keeps it .*could not extend file "attic".*state is "stuck".*Check free disk space/s,
@@ -115,7 +115,7 @@ is(ask($STUCK, "SELECT state || ': ' || advice FROM mtm.catchup WHERE id = $STUC
 
 for my $node (1, 3)
 {
-	ok(poll_until(20, sub { $c->query($node, "SELECT state FROM mtm.nodes() WHERE id = $STUCK") eq 'stuck' }), "node $node sees it");
+	ok(poll_until(sub { $c->query($node, "SELECT state FROM mtm.nodes() WHERE id = $STUCK") eq 'stuck' }), "node $node sees it");
 	is($c->query($node, "SELECT advice FROM mtm.catchup WHERE id = $STUCK"),
 		'stuck: an error keeps it from applying, see mtm.status() there', "mtm.catchup of node $node");
 }
@@ -135,9 +135,9 @@ like(decode_json($health->{body})->{reason}, qr/could not extend file "attic"/, 
 is(decode_json(answer($STUCK, '/status')->{body})->{state}, 'stuck', '/status');
 my ($samples) = parse_metrics(answer($STUCK, '/metrics')->{body});
 is((map { $samples->{$_} } grep { /^mtm_node_state\{.*state="stuck"/ } keys %$samples)[0], 1, '/metrics');
-ok(poll_until(20, sub { answer(1, '/cluster')->{body} =~ /"id":\s*$STUCK,.*?"state":\s*"stuck"/ }), '/cluster of another node');
+ok(poll_until(sub { answer(1, '/cluster')->{body} =~ /"id":\s*$STUCK,.*?"state":\s*"stuck"/ }), '/cluster of another node');
 like(http_get($c->http_port($STUCK), '/', accept => 'text/html')->{body}, qr/This node is stuck and accepts no clients/, 'the status page');
-ok(poll_until(30, sub { grep { answer($_, '/writer')->{status} == 200 } 1, 3 }), 'another node is the writer')
+ok(poll_until(sub { grep { answer($_, '/writer')->{status} == 200 } 1, 3 }), 'another node is the writer')
 	or diag($c->query(1, 'SELECT leader_id FROM mtm.status()'));
 
 # --- room again ----------------------------------------------------------
@@ -157,7 +157,7 @@ rename "$database/PG_VERSION", "$database/PG_VERSION.away" or die $!;
 $old_session->query("SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity
 	WHERE backend_type IN ('multimaster ${\ $c->applying_worker}', 'multimaster early applier')");
 $c->query(1, 'INSERT INTO own VALUES (4)');
-ok(poll_until(30, sub { $old_session->query('SELECT status FROM mtm.status()') eq 'stuck' }), 'a node whose applier cannot start is stuck, too')
+ok(poll_until(sub { $old_session->query('SELECT status FROM mtm.status()') eq 'stuck' }), 'a node whose applier cannot start is stuck, too')
 	or diag($old_session->query('SELECT status_text FROM mtm.status()'));
 is($old_session->state('SELECT count(*) FROM own'), '57P03', 'a session that reads strongly is told so, and gets no old rows');
 like($old_session->query('SELECT status_text FROM mtm.status()'),

@@ -25,7 +25,7 @@ sub becomes
 	my ($code, $expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $seen;
-	poll_until(60, sub { ($seen = $code->()) =~ $expected });
+	poll_until(sub { ($seen = $code->()) =~ $expected });
 	return like($seen, $expected, $name);
 }
 
@@ -62,7 +62,7 @@ sub insert_megabytes
 
 set_apply_cost($c, 0.2, 3);
 my $stop = start_writers($c, 1, clients => 6, rate => 150);
-ok(poll_until(60, sub { items(1) - items(3) > 150 }), 'one slow node of three is left 30 s of work behind');
+ok(poll_until(sub { items(1) - items(3) > 150 }), 'one slow node of three is left 30 s of work behind');
 shows('throttled_by', '', 'and nobody is throttled');
 
 set_apply_cost($c, 0.05, 2);
@@ -74,7 +74,7 @@ becomes(sub { page(1, '/metrics') }, qr/^mtm_throttled\S+\ 1$ .* ^mtm_peer_throt
 becomes(sub { page(2, '/cluster') }, qr/throttled to the pace of: node 2/, 'summary of the status page');
 like($c->log(1), qr/writes on this node are throttled because node \d/, 'server log');
 my $applied = items(2);
-ok(poll_until(60, sub { items(2) > $applied + 80 }), 'the load goes on');
+ok(poll_until(sub { items(2) > $applied + 80 }), 'the load goes on');
 cmp_ok(0.05 * (items(1) - items(2)), '<', 5, 'and leaves that node less work than max_apply_lag');
 
 my $acknowledged = $stop->();
@@ -126,7 +126,7 @@ for my $node (2, 3)
 	becomes(sub { $c->query($node, "SELECT bytes_left > 64 << 20 FROM mtm.catchup WHERE id = $node") }, qr/t/,
 		"node $node has more to apply than max_log_size");
 }
-ok(!poll_until(3, sub { grep { $c->status_of($_) eq 'disabled' } $c->nodes }), 'but the majority is not given up');
+ok(!happens_within(3, sub { grep { $c->status_of($_) eq 'disabled' } $c->nodes }), 'but the majority is not given up');
 
 $c->kill(3);
 shows('throttled_by', 2, 'with one node down, the other sets the pace');

@@ -51,10 +51,10 @@ is(failure_of($c, 'no_ddl') . ' ' . failure_of($c, 'notifies'), 'P0001|f 0A000|f
 # --- the status ---
 
 sub status { return join ' ', $c->command('status', '-d', $c->uri(1)); }
-ok(poll_until(30, sub { status() =~ /^4 .*failed on node 2.*mtm\.apply_failures/s }), 'mtm status on another node reports them');
-ok(poll_until(30, sub { http_get($c->http_port(2), '/metrics')->{body} =~ /^mtm_apply_failures\S* 8$/m }), 'so does a metric');
+ok(poll_until(sub { status() =~ /^4 .*failed on node 2.*mtm\.apply_failures/s }), 'mtm status on another node reports them');
+ok(poll_until(sub { http_get($c->http_port(2), '/metrics')->{body} =~ /^mtm_apply_failures\S* 8$/m }), 'so does a metric');
 is($c->query($_, 'SELECT mtm.clear_apply_failures()'), 8, "node $_ is cleared") for 2, 3;
-ok(poll_until(30, sub { status() =~ /^0 / }), 'and the status is good again');
+ok(poll_until(sub { status() =~ /^0 / }), 'and the status is good again');
 
 # --- index expressions ---
 
@@ -138,7 +138,7 @@ $sessions[2]->query('BEGIN; INSERT INTO plain VALUES (2)');
 $sessions[0]->send('CREATE INDEX CONCURRENTLY late ON plain ((1 / id))');
 for my $node (1, 2)
 {
-	poll_until(60, sub { $c->query($node, q{SELECT indisready FROM pg_index WHERE indexrelid = to_regclass('late')}) eq 't' })
+	poll_until(sub { $c->query($node, q{SELECT indisready FROM pg_index WHERE indexrelid = to_regclass('late')}) eq 't' })
 		or die "the index is not ready on node $node";
 }
 $c->query(3, 'INSERT INTO plain VALUES (0)');
@@ -147,16 +147,16 @@ $c->query(2, 'SELECT mtm.clear_apply_failures()');
 is(failure_of($c, 'late'), '22012|f', 'the index is reported, and cannot be cleared');
 $c->query(3, 'DELETE FROM plain WHERE id = 0');
 $sessions[2]->query('ROLLBACK');
-like($sessions[0]->received_state(60), qr/^(55000|22012)$/, 'it does not become valid');
+like($sessions[0]->received_state, qr/^(55000|22012)$/, 'it does not become valid');
 $c->query(1, 'REINDEX INDEX CONCURRENTLY late');
 $c->everywhere_is(q{SELECT indisvalid FROM pg_index WHERE indexrelid = 'late'::regclass}, 't', 'until it is rebuilt');
-ok(poll_until(30, sub { status() =~ /^0 / }), 'which ends the report');
+ok(poll_until(sub { status() =~ /^0 / }), 'which ends the report');
 
 # --- only a rebuild on all nodes makes an index valid ---
 
 sub wait_for_builds
 {
-	poll_until(60, sub { !grep { $c->query($_, q{SELECT count(*) FROM pg_stat_progress_create_index}) } $c->nodes })
+	poll_until(sub { !grep { $c->query($_, q{SELECT count(*) FROM pg_stat_progress_create_index}) } $c->nodes })
 		or die 'the index is still being built';
 	return;
 }
@@ -254,13 +254,13 @@ $c->sync;
 $c->stop(2);
 truncate $list, 1 or die "$list: $!";
 $c->start(2);
-$c->wait_online(60) or timed_out('node 2 did not come back');
+$c->wait_online or timed_out('node 2 did not come back');
 my $builder = $c->session(2);
 $builder->send('CREATE INDEX CONCURRENTLY doubted_id ON doubted (id)');
 like(($builder->receive)[1], qr/^55000: .*incomplete until all invalid indexes are dropped/, 'a damaged list prevents concurrent builds');
 wait_for_builds();
 $c->query(2, "DROP INDEX $_") for 'leftover', 'doubted_id';
-ok(poll_until(60, sub { -s $list > 1 }), 'without invalid indexes the list is written anew');
+ok(poll_until(sub { -s $list > 1 }), 'without invalid indexes the list is written anew');
 is($builder->state('CREATE INDEX CONCURRENTLY doubted_id ON doubted (id)'), '', 'and they succeed again');
 
 # --- a writer's objects never run as another role ---

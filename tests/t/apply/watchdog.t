@@ -48,16 +48,16 @@ sub reports
 	my ($code, $pattern, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $text;
-	poll_until(40, sub { ($text = ask(3, 'SELECT code, text FROM mtm.problems()')) =~ /^$code\|.*$pattern/m });
+	poll_until(sub { ($text = ask(3, 'SELECT code, text FROM mtm.problems()')) =~ /^$code\|.*$pattern/m });
 	return like($text, qr/^$code\|.*$pattern/m, $name);
 }
 
 sub recovers
 {
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	ok(poll_until(60, sub { ask(3, "SELECT count(*) FROM mtm.problems() WHERE code = 'slow_ddl' OR severity <> 'notice'") eq '0' }),
+	ok(poll_until(sub { ask(3, "SELECT count(*) FROM mtm.problems() WHERE code = 'slow_ddl' OR severity <> 'notice'") eq '0' }),
 		'the node recovers by itself') or die ask(3, 'SELECT text FROM mtm.problems()');
-	poll_until(60, sub { $c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 3') eq 'online' }) or timed_out('node 1 does not notice');
+	poll_until(sub { $c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 3') eq 'online' }) or timed_out('node 1 does not notice');
 	$c->sync;
 	return;
 }
@@ -86,7 +86,7 @@ like("$code $said", qr/^4 .*process\s+$pid\b/s, 'mtm status shows it through ano
 
 my $waits = "FROM mtm.waits WHERE pid = $client->{backend}";
 my $row;
-poll_until(10, sub { $row = ask(3, "SELECT wait_event, awaited_pid, wait_start BETWEEN '$sent' AND now() - interval '2 s' $waits") });
+poll_until(sub { $row = ask(3, "SELECT wait_event, awaited_pid, wait_start BETWEEN '$sent' AND now() - interval '2 s' $waits") });
 is($row, 'MultimasterCommit|' . $c->worker_pid(3, 'applier') . '|t', 'mtm.waits shows for whom a commit waits, and since when');
 is(ask(3, "SET ROLE visitor; SELECT count(*) $waits"), 0, '... but not to other roles');
 
@@ -133,12 +133,12 @@ $writer->send('CREATE INDEX ON part1 (gate(n))');
 like(($writer->receive)[1], qr/^57014: .*statement timeout/, 'statement_timeout covers the execution on other nodes');
 is($writer->state('CREATE INDEX CONCURRENTLY unfinished ON part2 (gate(n))'), '57014', '... and their concurrent builds');
 $writer->query('RESET statement_timeout; DROP INDEX IF EXISTS unfinished');
-is(($c->try(3, "SET lock_timeout = '30s'; INSERT INTO part1 VALUES (2)"))[1], '', '... and frees the table');
+is(($c->try(3, "SET lock_timeout = '$TIMEOUT s'; INSERT INTO part1 VALUES (2)"))[1], '', '... and frees the table');
 
 # A node has 16 slots for them.  Without a queue, the others would be sent again and again.
 my @sessions = map { $c->session(1) } 1 .. 18;
 $sessions[ $_ - 1 ]->send("CREATE INDEX ON part$_ (gate(n))") for 1 .. 18;
-ok(poll_until(60, sub { ask(1, "SELECT count(*) FROM mtm.waits WHERE wait_event = 'MultimasterDDL' AND awaited_node IS NOT NULL") eq '18' }),
+ok(poll_until(sub { ask(1, "SELECT count(*) FROM mtm.waits WHERE wait_event = 'MultimasterDDL' AND awaited_node IS NOT NULL") eq '18' }),
 	'18 statements wait for other nodes');
 my $index = ask(1, 'SELECT commit_index FROM mtm.status()');
 reports('slow_ddl', qr/trial applier\) is in wait event PgSleep/, 'slow DDL is named');

@@ -9,7 +9,7 @@ use MtmCluster;
 use Test::More;
 
 my $c = MtmCluster->new(nodes => 2, mode => 'eventual',
-	set => [ 'multimaster.max_apply_delay=120s', 'multimaster.ddl_timeout=120s' ]);
+	set => [ 'multimaster.max_apply_delay=1h', 'multimaster.ddl_timeout=1h' ]);
 
 $c->query(1, <<'SQL');
 CREATE TYPE mood AS ENUM ('fine');
@@ -47,7 +47,7 @@ sub is_open
 sub await
 {
 	my ($node, $condition) = @_;
-	return poll_until(60, sub { $control{$node}->query("SELECT count(*) FROM pg_stat_activity WHERE $condition") })
+	return poll_until(sub { $control{$node}->query("SELECT count(*) FROM pg_stat_activity WHERE $condition") })
 		|| die "node $node: no process with $condition";
 }
 
@@ -181,7 +181,7 @@ sub set_standby
 {
 	my ($name) = @_;
 	$idle->query($_) for "ALTER SYSTEM SET synchronous_standby_names = '$name'", 'SELECT pg_reload_conf()', 'CHECKPOINT';
-	poll_until(60, sub { $idle->query('SHOW synchronous_standby_names') eq $name }) or die 'no reload';
+	poll_until(sub { $idle->query('SHOW synchronous_standby_names') eq $name }) or die 'no reload';
 	return $idle->query('CHECKPOINT');
 }
 

@@ -40,7 +40,7 @@ $there->query($_) for 'BEGIN', 'SELECT FROM t WHERE id = 2 FOR UPDATE';
 $c->query(1, 'UPDATE t SET v = 7 WHERE id = 2');
 $here->send('ALTER TABLE t ADD last int');
 # The session shows the same wait event while it connects.  Node 2 is closed once it is asked to merge.
-poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'SELECT mtm.merge_all(%'") })
+poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'SELECT mtm.merge_all(%'") })
 	or die 'node 2 is not asked to merge';
 is($there->state('INSERT INTO t VALUES (11)'), '40P01', 'who holds a row that is to be merged gives way');
 is($here->received_state, '', 'so that the statement is carried out');
@@ -85,7 +85,7 @@ $c->start(2);	# for the final comparison
 	my $client = $c->session(2);
 	$client->query($_) for "SET deadlock_timeout = '10s'", 'BEGIN', 'SELECT FROM crossed WHERE id = 2 FOR UPDATE';
 	$c->query(1, 'UPDATE crossed SET v = 1 WHERE id = 1; UPDATE crossed SET v = 1 WHERE id = 2');
-	poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE waitstart < now() - interval '0.3 s'") })
+	poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE waitstart < now() - interval '0.3 s'") })
 		or timed_out('the merge does not wait');
 	is($client->state('SELECT FROM crossed WHERE id = 1 FOR UPDATE'), '', 'a session wins a deadlock with the merge');
 	$client->query('ROLLBACK');

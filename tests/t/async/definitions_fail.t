@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => ['multimaster.max_apply_delay=60s']);
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => ['multimaster.max_apply_delay=1h']);
 
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0), (2, 0)');
 $c->sync;
@@ -54,7 +54,7 @@ $_->query('BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE own; INSERT INTO own VALUES
 $there->query('BEGIN; TABLE before');
 $here->query('SET LOCAL multimaster.ddl_precedence = on; ALTER TABLE before RENAME TO after');
 $here->send('COMMIT');
-ok(poll_until(30, sub { $there->query("SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'before'::regclass") }), 'the other node tries a statement');
+ok(poll_until(sub { $there->query("SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'before'::regclass") }), 'the other node tries a statement');
 is($beside->state('COMMIT'), '40001', 'of two serializable transactions the other one fails then');
 $there->query('COMMIT');
 is($here->received_state, '', 'and not the one that all store');
@@ -70,14 +70,14 @@ sub set_standby
 {
 	my ($name) = @_;
 	$there->query($_) for "ALTER SYSTEM SET synchronous_standby_names = '$name'", 'SELECT pg_reload_conf()', 'CHECKPOINT';
-	poll_until(30, sub { $there->query('SHOW synchronous_standby_names') eq $name }) or die 'no reload';
+	poll_until(sub { $there->query('SHOW synchronous_standby_names') eq $name }) or die 'no reload';
 	return $there->query('CHECKPOINT');
 }
 
 my $pid = $here->query('SELECT pg_backend_pid()');
 set_standby('absent');
 $here->send('CREATE TABLE cancelled ()');
-ok(poll_until(30, sub { $there->query("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query = 'COMMIT'") }), 'the last node stores a statement');
+ok(poll_until(sub { $there->query("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query = 'COMMIT'") }), 'the last node stores a statement');
 $beside->query("SELECT pg_cancel_backend($pid)");
 is($here->received_state, '08007', 'a cancel then leaves its outcome unknown');
 set_standby('');
@@ -101,7 +101,7 @@ is($here->state($rename), '55000', 'and so is one after the node was nearly take
 $here->query($_) for 'ROLLBACK TO a', 'INSERT INTO t VALUES (3, 0)';
 is($here->state('COMMIT'), '', 'the rest of the transaction needs nobody');
 $c->start(2);
-$c->wait_online(30);
+$c->wait_online;
 $c->everywhere_is('SELECT count(v) FROM t', 3, 'and arrives');
 
 done_testing;

@@ -98,7 +98,7 @@ for my $case ([ 'all', 1, 2 ], [ 'the first', 1 ])
 	$closer->query('SELECT mtm.close_tables(0, 10000, true)');
 	$c->query($_, "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 6)") for reverse @nodes;
 	$closer->close;
-	ok(poll_until(30, sub { 0 == grep { $c->query($_, "SELECT count(*) FROM mtm.statements WHERE state = 'stored'") > 0 } $c->nodes }),
+	ok(poll_until(sub { 0 == grep { $c->query($_, "SELECT count(*) FROM mtm.statements WHERE state = 'stored'") > 0 } $c->nodes }),
 		"$who had stored a statement: the nodes agree what became of it");
 	is(join(' ', map { $c->query($_, "SELECT to_regclass('stored') IS NOT NULL") } $c->nodes), @nodes > 1 ? 't t' : 'f f',
 		@nodes > 1 ? 'it was carried out' : 'it was not');
@@ -110,12 +110,12 @@ is($code, 0, 'mtm status') or diag($text);
 like($text, qr/^2 of 2 nodes are online: each accepts writes independently/, 'says how it is');
 $c->stop(2);
 $c->query(1, 'INSERT INTO t VALUES (3, 3)');
-ok(poll_until(30, sub { ($code, $text) = $c->mtm('status'); $code == 4 && $text =~ /Connection refused/ }), 'a node is away: exit code 4') or diag($text);
+ok(poll_until(sub { ($code, $text) = $c->mtm('status'); $code == 4 && $text =~ /Connection refused/ }), 'a node is away: exit code 4') or diag($text);
 like($text, qr/^Node 2 has not answered for \d+ s: .*Connection refused\.( Changes retained for it: \d+ kB\.)?\n +mtm sandbox start \S+ 2\n/m,
 	'and the status says since when, why, and what to do');
 like($text, qr/mtm\.part_node\('node2', force := true\)/, 'also if it is lost');
 $c->start(2);
-$c->wait_online(60);
+$c->wait_online;
 $c->query(1, 'DROP TABLE own');
 $c->sync;
 $c->is_identical('it has caught up');

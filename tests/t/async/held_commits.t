@@ -23,7 +23,7 @@ $c->sync;
 
 # The connections that were kept for the next statement end with the session
 my $kept = q{SELECT count(*) FROM pg_stat_activity WHERE query = 'SELECT mtm.open_tables()'};
-ok(poll_until(60, sub { !$c->query(1, $kept) && !$c->query(2, $kept) }), 'no connection is left after a migration');
+ok(poll_until(sub { !$c->query(1, $kept) && !$c->query(2, $kept) }), 'no connection is left after a migration');
 unlike($c->log(1) . $c->log(2), qr/could not (receive data from|send data to) client|idle-session/, '... and no complaint about it');
 
 my ($ddl, $gate) = map { $c->session($_) } 1, 2;
@@ -40,7 +40,7 @@ sub progress
 	for my $step ([ 'write', "BEGIN; INSERT INTO $table VALUES ($id)" ], [ 'commit', 'COMMIT' ])
 	{
 		$writer{$table}->send($step->[1]);
-		poll_until(60, sub { !$writer{$table}->is_busy(0.01) || $gate->query($waits) }) or die "$table: $step->[1]";
+		poll_until(sub { !$writer{$table}->is_busy(0.01) || $gate->query($waits) }) or die "$table: $step->[1]";
 		return "waits to $step->[0]" if $writer{$table}->is_busy;
 		$writer{$table}->received_state eq '' or return 'fails';
 	}
@@ -60,7 +60,7 @@ for my $case (
 	$ddl->query("BEGIN; $sql");
 	is(join(', ', map { progress($_) } @tables), 'commits, commits, commits', "before the COMMIT of $sql");
 	$ddl->send('COMMIT');
-	poll_until(60, sub { $gate->query(q{SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted}) })
+	poll_until(sub { $gate->query(q{SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted}) })
 		or die 'node 2 does not try the statement';
 	my %progress = map { $_ => progress($_) } @tables;
 	is("@progress{@tables}", "@expected", '... and during it');
@@ -103,7 +103,7 @@ is($gate->query('SELECT count(*) FROM child; COMMIT'), 1, '... and keeps its sna
 # Without deadlock detection these would fail after multimaster.ddl_timeout, with 55000
 $writer{other}->query('BEGIN; TABLE parent');
 $ddl->send('ALTER TABLE parent ADD late int');
-poll_until(60, sub { $gate->query(q{SELECT count(*) FROM pg_locks WHERE relation = 'parent'::regclass AND NOT granted}) }) or die;
+poll_until(sub { $gate->query(q{SELECT count(*) FROM pg_locks WHERE relation = 'parent'::regclass AND NOT granted}) }) or die;
 is($writer{other}->state('CREATE TABLE second (id int PRIMARY KEY)'), '40P01', 'DDL in a transaction that other DDL waits for');
 $writer{other}->query('ROLLBACK');
 is($ddl->received_state, '', '... lets that one commit');
@@ -122,7 +122,7 @@ $c->wait_until_waits($writer{other}, "wait_event = 'relation'");
 $c->kill(1);
 is($writer{other}->received_state, '', 'the locks end with the node that has taken them');
 $c->start(1);
-$c->wait_online(60) or die "node 1 does not come back\n";
+$c->wait_online or die "node 1 does not come back\n";
 $c->sync;
 
 done_testing();

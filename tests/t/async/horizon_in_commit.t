@@ -25,10 +25,10 @@ sub has_passed
 $c->pause_appliers(1);
 $c->query(1, 'INSERT INTO t SELECT generate_series(1, 3), 0');
 my $born = $c->query(1, 'SELECT mtm.journal_position()');
-$c->query(2, "SELECT mtm.wait_for_node(1, $born, '60 s')") eq 't' or die 'the rows do not arrive';
+$c->query(2, "SELECT mtm.wait_for_node(1, $born, '$TIMEOUT s')") eq 't' or die 'the rows do not arrive';
 
 # The horizon also needs node 2's clock, which stops a second or two after its applier does.
-poll_until(60, sub { $c->query(2, "SELECT mtm.journal_position() >= $born") eq 't' }) or die 'the clock of node 2 stays behind';
+poll_until(sub { $c->query(2, "SELECT mtm.journal_position() >= $born") eq 't' }) or die 'the clock of node 2 stays behind';
 $c->pause_appliers(2);
 
 # It has begun its entry when it looks for the first row's version
@@ -36,10 +36,10 @@ my ($holder, $writer) = map { $c->session(1) } 1, 2;
 $holder->query('BEGIN; LOCK mtm.row_versions1 IN SHARE MODE');
 $writer->query($_) for 'BEGIN', 'UPDATE t SET v = 1 WHERE id <= 2', 'UPDATE t SET v = v + 1 WHERE id = 2', 'DELETE FROM t WHERE id = 3';
 $writer->send('COMMIT');
-poll_until(60, sub { $c->query(1, "SELECT pg_blocking_pids($writer->{backend}) <> '{}'") eq 't' }) or die 'the commit does not wait';
+poll_until(sub { $c->query(1, "SELECT pg_blocking_pids($writer->{backend}) <> '{}'") eq 't' }) or die 'the commit does not wait';
 ok(!has_passed(1, $born), 'the commit begins with the rows above the horizon');
 kill 'CONT', $exchange{1};
-ok(poll_until(60, sub { has_passed(1, $born) }), 'which passes them');
+ok(poll_until(sub { has_passed(1, $born) }), 'which passes them');
 $holder->query('ROLLBACK');
 is($writer->received_state, '', 'it is committed');
 

@@ -43,7 +43,7 @@ $c->everywhere_is("SELECT count(*) FROM pg_indexes WHERE tablename = 't'", 1, 'n
 
 my $files = $c->data_directory(1) . '/pg_multimaster';
 chmod 0500, $files;
-ok(poll_until(60, sub { $c->log(1) =~ /(?:could not maintain the journal.*){2}/s }), 'the applier keeps trying');
+ok(poll_until(sub { $c->log(1) =~ /(?:could not maintain the journal.*){2}/s }), 'the applier keeps trying');
 chmod 0700, $files;
 $c->query($_, "INSERT INTO t VALUES (10 + $_)") for $c->nodes;
 $c->everywhere_is('SELECT sum(id) FROM t WHERE id > 10', 23, 'then the node commits and merges again');

@@ -36,25 +36,25 @@ $c->query($_, "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 14
 sub state_on { return $c->query($_[0], "SELECT state FROM mtm.statements WHERE version = $version"); }
 sub comment_on { return $c->query($_[0], "SELECT obj_description('log'::regclass)"); }
 
-ok(poll_until(30, sub { state_on(1) eq 'done' }), 'node 1 finds out that all have stored it');
+ok(poll_until(sub { state_on(1) eq 'done' }), 'node 1 finds out that all have stored it');
 is(comment_on(1), 'stored', 'and carries it out');
 $c->query(1, 'UPDATE counter SET n = n + 1');
 $c->query(1, "INSERT INTO log VALUES ('once')");
-ok(poll_until(30, sub { $c->query(2, 'SELECT count(*) FROM log') eq '1' }), 'node 2 gets what node 1 writes next');
+ok(poll_until(sub { $c->query(2, 'SELECT count(*) FROM log') eq '1' }), 'node 2 gets what node 1 writes next');
 is(state_on(2), 'stored', 'before it has carried out the statement');
 
 # Without node 1, nobody tells node 2 anew how much of it is there
 $c->stop(1);
 $closer->close;
-ok(poll_until(30, sub { state_on(2) eq 'done' }), 'node 2 carries it out late');
+ok(poll_until(sub { state_on(2) eq 'done' }), 'node 2 carries it out late');
 kill 'CONT', $exchange_of_3;
-ok(poll_until(30, sub { state_on(3) eq 'done' && $c->query(3, 'SELECT count(*) FROM log') eq '1' }),
+ok(poll_until(sub { state_on(3) eq 'done' && $c->query(3, 'SELECT count(*) FROM log') eq '1' }),
 	'node 3 gets all of that from node 2');
 $c->query(3, 'INSERT INTO counter VALUES (3, 0)');
-ok(poll_until(30, sub { $c->query(2, 'SELECT count(*) FROM counter') eq '2' }), 'and node 2 has read the journal of node 3');
+ok(poll_until(sub { $c->query(2, 'SELECT count(*) FROM counter') eq '2' }), 'and node 2 has read the journal of node 3');
 is($c->query($_, 'SELECT (SELECT n FROM counter WHERE id = 1), (SELECT count(*) FROM log)'), '1|1', "node $_ has it once") for 2, 3;
 $c->start(1);
-ok($c->wait_online(30), 'node 1 is back');
+ok($c->wait_online, 'node 1 is back');
 $c->sync;
 $c->is_identical('after all that');
 
@@ -65,7 +65,7 @@ sub exchange_processes { return map { $c->worker_pid($_, 'applier') } @_; }
 sub start_1
 {
 	$c->start(1);
-	return poll_until(60, sub { ($c->try(1, 'SELECT'))[1] eq '' }) || die 'node 1 does not start';
+	return poll_until(sub { ($c->try(1, 'SELECT'))[1] eq '' }) || die 'node 1 does not start';
 }
 
 sub write_on_1 { return ($c->try(1, "SET statement_timeout = '500ms'; INSERT INTO log VALUES ('more')"))[1]; }
@@ -92,8 +92,8 @@ my $put = "SELECT mtm.put_statement($version, $version, 0, 0, '$changes', 14)";
 my $storer = $c->session(1);
 $storer->query($_) for 'BEGIN', $put;
 $c->query(1, 'SELECT mtm.refuse_statement(0)');
-poll_until(30, sub { write_on_1() eq '' }) or die 'the table is not read';
-poll_until(30, sub { $c->query(1, "SELECT wait_event_type FROM pg_stat_activity WHERE backend_type = 'multimaster applier'") eq 'Extension' });
+poll_until(sub { write_on_1() eq '' }) or die 'the table is not read';
+poll_until(sub { $c->query(1, "SELECT wait_event_type FROM pg_stat_activity WHERE backend_type = 'multimaster applier'") eq 'Extension' });
 kill 'STOP', exchange_processes(1);
 $storer->query('COMMIT');
 like(write_on_1(), qr/^57014/, 'a node that has stored a statement is closed at once');
@@ -101,7 +101,7 @@ like(write_on_1(), qr/^57014/, 'a node that has stored a statement is closed at 
 $c->kill(1);
 $c->query($_, $put) for 2, 3;
 kill 'CONT', @stopped;
-ok(poll_until(30, sub { state_on(2) eq 'done' && state_on(3) eq 'done' }), 'it dies, and the others carry out its statement');
+ok(poll_until(sub { state_on(2) eq 'done' && state_on(3) eq 'done' }), 'it dies, and the others carry out its statement');
 $c->query(2, "INSERT INTO log VALUES ('by the new definition')");
 $c->stop($_) for 2, 3;
 start_1();
@@ -112,13 +112,13 @@ $closer->query("SELECT mtm.close_tables(0, 10000, true)");
 $c->start;
 my $followers = "SELECT count(*) FROM log WHERE what = 'by the new definition'";
 my $later = $c->query(1, 'SELECT mtm.journal_position()');
-ok(poll_until(60, sub { $c->query(1, "SELECT count(*) FROM mtm.nodes() WHERE connected AND NOT is_self") eq '2' }), 'it has read their journals');
+ok(poll_until(sub { $c->query(1, "SELECT count(*) FROM mtm.nodes() WHERE connected AND NOT is_self") eq '2' }), 'it has read their journals');
 is($c->query(1, $followers), 0, 'but merges no row that follows the statement');
 is($c->query(2, "SELECT mtm.wait_for_node(1, $later, '2 s')"), 'f', 'and promises nothing beyond it: the others would forget it');
 like(($c->try(2, "SET statement_timeout = '200ms'; SELECT mtm.wait_for_node(1, $later, '400000 years')"))[1], qr/^57014/,
 	'however long one would wait');
 $closer->close;
-ok(poll_until(60, sub { state_on(1) eq 'done' }), 'it asks, though nobody asks it');
+ok(poll_until(sub { state_on(1) eq 'done' }), 'it asks, though nobody asks it');
 is(comment_on(1), 'stored', 'then it carries the statement out, too');
 $c->everywhere_is($followers, 1, 'and merges what follows');
 is(($c->try(1, "INSERT INTO log VALUES ('last')"))[1], '', 'and takes writes');

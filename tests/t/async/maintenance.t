@@ -106,7 +106,7 @@ step();
 indexes_are_complete('after all forms');
 
 $c->start(3);
-$c->wait_online(60);
+$c->wait_online;
 $c->everywhere_is(join(' UNION ALL ', map { "SELECT string_agg(id || ':' || v, ' ' ORDER BY id) FROM $_" } @tables),
 	join("\n", (join ' ', map { "$_:$model{$_}" } sort { $a <=> $b } keys %model) x @tables), "all nodes have the result of $steps steps");
 is($c->query($_, 'SELECT count(*) FROM mtm.conflict_history'), 0, "node $_ saw no conflict") for $c->nodes;
@@ -120,7 +120,7 @@ $c->everywhere_is('SELECT count(u) FROM t', scalar keys %model, 'a leftover does
 $blocker->query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
 $maintenance->send('REINDEX TABLE CONCURRENTLY mtm.deleted_rows');
 $c->wait_until_waits($maintenance, "wait_event = 'virtualxid'");
-is(($c->try(1, "SET lock_timeout = '20s'; CREATE TABLE swapped (a int PRIMARY KEY, b int NOT NULL UNIQUE, v int)"))[1], '',
+is(($c->try(1, "SET lock_timeout = '$TIMEOUT s'; CREATE TABLE swapped (a int PRIMARY KEY, b int NOT NULL UNIQUE, v int)"))[1], '',
 	'DDL does not wait for a REINDEX of our tables');
 $blocker->query('COMMIT');
 $maintenance->receive;

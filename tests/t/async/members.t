@@ -67,7 +67,7 @@ sub same_rows
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $query = "SELECT (SELECT md5(string_agg(t::text, ',' ORDER BY id)) FROM t), (SELECT count(*) || ' ' || count(DISTINCT id) FROM log)";
 	my %found;
-	ok(poll_until(60, sub { %found = map { sql($_, $query) => 1 } @nodes; keys %found == 1 }), $name) or diag(join "\n", keys %found);
+	ok(poll_until(sub { %found = map { sql($_, $query) => 1 } @nodes; keys %found == 1 }), $name) or diag(join "\n", keys %found);
 	return;
 }
 
@@ -84,17 +84,17 @@ sql(1, 'CREATE TABLE locked ()', 'CREATE TABLE rewritten AS SELECT 1 AS id');
 my ($holder, $joiner) = map { MtmSession->new(uri($_)) } 1, 2;
 $holder->query('BEGIN; LOCK locked');
 $joiner->send("SELECT mtm.join_cluster('@{[ uri(1) ]}', 'two', '@{[ uri(2) ]}')");
-ok(poll_until(60, sub { sql(1, "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'locked'::regclass") }), 'the copy waits for its locks');
+ok(poll_until(sub { sql(1, "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'locked'::regclass") }), 'the copy waits for its locks');
 sql(1, 'ALTER TABLE rewritten ALTER id TYPE bigint');
 $holder->close;
-is($joiner->received_state(120), '', 'the second node joins');
+is($joiner->received_state, '', 'the second node joins');
 is(sql(2, 'TABLE rewritten'), 1, 'with the rows of a table that was rewritten meanwhile');
 $joiner->close;
 sql(1, 'DROP TABLE locked, rewritten');
 push @load, start_load(load_seconds(0.5), 2);
 sleep 0.5;
 sql(3, "SELECT mtm.start_join('@{[ uri(2) ]}', 'three', '@{[ uri(3) ]}')");
-ok(poll_until(60, sub { (psql(anyway(3), 'SELECT status FROM mtm.status()'))[1] eq 'online' }),
+ok(poll_until(sub { (psql(anyway(3), 'SELECT status FROM mtm.status()'))[1] eq 'online' }),
 	'the third joins through the second, in the background')
 	or diag(psql(anyway(3), 'SELECT join_error FROM mtm.local_node'));
 sql(3, "INSERT INTO log (node) VALUES (3)");
@@ -107,7 +107,7 @@ is(answers("SELECT string_agg(id || ' ' || name || ' ' || state, ', ' ORDER BY i
 
 my $new = uri(2) . ' application_name=moved';
 sql(1, "SELECT mtm.alter_node(2, '$new')");
-ok(poll_until(30, sub { sql(3, 'SELECT conninfo FROM mtm.members WHERE id = 2') eq $new }), 'the others hear of a new address');
+ok(poll_until(sub { sql(3, 'SELECT conninfo FROM mtm.members WHERE id = 2') eq $new }), 'the others hear of a new address');
 
 # --- one is lost, and not all had everything of it ----------------------------------------
 
@@ -115,17 +115,17 @@ sub applier { my ($n) = @_; return (sql($n, "SELECT pid FROM pg_stat_activity WH
 my $stopped = applier(2);
 kill 'STOP', $stopped;
 sql(3, "INSERT INTO log (id, node) VALUES (-1, 3)");
-ok(poll_until(30, sub { sql(1, 'SELECT count(*) FROM log WHERE id = -1') }), 'one of the others has what the third wrote last');
+ok(poll_until(sub { sql(1, 'SELECT count(*) FROM log WHERE id = -1') }), 'one of the others has what the third wrote last');
 $server[2]->stop('immediate');
 kill 'CONT', $stopped;
 refused(2, "SELECT mtm.part_node('three')", qr/node 3 cannot be reached/, 'a node that is away is not taken out like that');
 sql(2, "SELECT mtm.part_node('three', force => true)");
 is(answers('SELECT count(*) FROM log WHERE id = -1', 1, 2), '1; 1', 'both have its last row');
-ok(poll_until(60, sub { answers("SELECT state FROM mtm.members WHERE id = 3", 1, 2) eq 'parted; parted' }), 'and both have taken it out');
+ok(poll_until(sub { answers("SELECT state FROM mtm.members WHERE id = 3", 1, 2) eq 'parted; parted' }), 'and both have taken it out');
 sql(1, 'ALTER TABLE t ADD note text');
 sql(2, "INSERT INTO t VALUES (1000, 1, 'written after that')");
 $server[2]->start;
-ok(poll_until(30, sub { (psql(uri(3), 'SELECT 1'))[1] =~ /taken out of its cluster/ }), 'when it returns, it is told');
+ok(poll_until(sub { (psql(uri(3), 'SELECT 1'))[1] =~ /taken out of its cluster/ }), 'when it returns, it is told');
 is(psql_ok(anyway(3), 'SELECT count(*) FROM log WHERE id = -1'), '1', 'what it has can be read');
 psql_ok(anyway(3), 'SELECT mtm.node_forget(cluster_id) FROM mtm.status()');
 is(sql(3, 'INSERT INTO log (node) VALUES (4) RETURNING node'), '4', 'and it can be made a server of its own');
@@ -147,15 +147,15 @@ $server[2]->stop;
 run_as_server('cp', '-a', $data, "$data.old");
 $server[2]->start;
 sql(3, "INSERT INTO log (node) VALUES (3)");
-ok(poll_until(30, sub { sql(1, 'SELECT mtm.journal_position()') && (sql(3, 'SELECT bool_and(has_all) FROM mtm.stat_exchange()')) eq 't' }), 'the others have its rows');
+ok(poll_until(sub { sql(1, 'SELECT mtm.journal_position()') && (sql(3, 'SELECT bool_and(has_all) FROM mtm.stat_exchange()')) eq 't' }), 'the others have its rows');
 $server[2]->stop;
 run_as_server('rm', '-r', $data);
 run_as_server('mv', "$data.old", $data);
 $server[2]->start;
-ok(poll_until(30, sub { (psql(uri(3), 'SELECT 1'))[1] =~ /data directory is that of an earlier time, and node [12] has changes from here/ }),
+ok(poll_until(sub { (psql(uri(3), 'SELECT 1'))[1] =~ /data directory is that of an earlier time, and node [12] has changes from here/ }),
 	'it finds out, and serves nobody') or diag((psql(anyway(3), 'SELECT status_text FROM mtm.status()'))[1]);
 $server[2]->restart;
-ok(poll_until(30, sub { (psql(uri(3), 'SELECT 1'))[1] =~ /data directory is that of an earlier time/ }), 'also after a restart');
+ok(poll_until(sub { (psql(uri(3), 'SELECT 1'))[1] =~ /data directory is that of an earlier time/ }), 'also after a restart');
 sql(1, "SELECT mtm.part_node('four', true)");
 psql_ok(anyway(3), 'SELECT mtm.node_forget(cluster_id) FROM mtm.status()');
 sql(3, 'DROP TABLE t, log');
@@ -165,7 +165,7 @@ same_rows('made anew, it has all', 1 .. 3);
 # --- one goes that is there --------------------------------------------------------------------
 
 sql(1, 'SELECT mtm.drop_node(5)');
-ok(poll_until(30, sub { (psql(uri(3), 'SELECT 1'))[1] =~ /taken out of its cluster/ }), 'one that is there is told at once');
-ok(poll_until(60, sub { sql(1, 'SELECT count(*) FROM mtm.nodes()') eq '2' }), 'two remain');
+ok(poll_until(sub { (psql(uri(3), 'SELECT 1'))[1] =~ /taken out of its cluster/ }), 'one that is there is told at once');
+ok(poll_until(sub { sql(1, 'SELECT count(*) FROM mtm.nodes()') eq '2' }), 'two remain');
 
 done_testing;

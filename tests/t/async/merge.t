@@ -211,8 +211,8 @@ for my $round (1 .. $rounds)
 	cut_off('CONT');
 	$c->start($victim);
 	waitpid $_, 0 for @pids;
-	$c->wait_online(60);
-	poll_until(60, sub { !grep { $c->query($_, "SELECT count(*) FROM mtm.statements WHERE state = 'stored'") } $c->nodes })
+	$c->wait_online;
+	poll_until(sub { !grep { $c->query($_, "SELECT count(*) FROM mtm.statements WHERE state = 'stored'") } $c->nodes })
 		or die "a node does not find out what became of a statement\n";
 	$c->sync;
 	$c->is_identical("round $round");

@@ -149,7 +149,7 @@ DO \$\$ DECLARE done int := 0; BEGIN
 	END LOOP;
 END \$\$
 SQL
-is($writer{$_}->received_state(300), '', "node $_ has written") for $c->nodes;
+is($writer{$_}->received_state(2 * $TIMEOUT), '', "node $_ has written") for $c->nodes;
 $_->close for values %writer;
 $c->everywhere_is('SELECT c1, c2, c3, total, (SELECT sum(n) FROM counter WHERE id >= 100) FROM busy',
 	join('|', ($rounds) x 3, (3 * $rounds) x 2), 'every committed increment is counted once');
@@ -168,7 +168,7 @@ for my $round (1 .. $rounds / 50)
 	apart(map { (1 + int rand 3) => sprintf $change, 1 + rand 4, (qw(u u v next low high))[ rand 6 ], 1 + rand 7 } 1 .. 12);
 
 	# Repairs can conflict again, so there is no fixed number of exchanges to wait for
-	poll_until(60, sub { $c->sync; 1 == keys %{ { map { $c->query($_, 'TABLE seat ORDER BY id') => 1 } $c->nodes } } })
+	poll_until(sub { $c->sync; 1 == keys %{ { map { $c->query($_, 'TABLE seat ORDER BY id') => 1 } $c->nodes } } })
 	  or die "round $round: the nodes do not converge";
 	$c->everywhere_is('SELECT count(DISTINCT u), count(DISTINCT v), bool_and(low <= high AND next IN (SELECT u FROM seat)), sum(n) FROM seat',
 		'4|4|t|' . 12 * $round, "round $round: all rows, constraints and increments are intact");
@@ -226,17 +226,17 @@ $c->query(2, 'VACUUM FULL t, counter, mtm.row_versions1, mtm.delta_shares');
 $c->kill(2);
 $c->start(2);
 $fourth->start;
-$c->wait_online(60);
+$c->wait_online;
 $four = MtmSession->new($uri);
 for my $node ($c->nodes)
 {
-	$c->query($node, "SELECT mtm.wait_for_node(4, mtm.peer_position(4), '60 s')");
-	$four->query("SELECT mtm.wait_for_node($node, mtm.peer_position($node), '60 s')");
+	$c->query($node, "SELECT mtm.wait_for_node(4, mtm.peer_position(4), '$TIMEOUT s')");
+	$four->query("SELECT mtm.wait_for_node($node, mtm.peer_position($node), '$TIMEOUT s')");
 }
 my $both = 'SELECT a, b, n FROM t, counter WHERE counter.id = 12';
 $c->everywhere_is($both, '40|two|1011', 'column versions and shares survive VACUUM FULL and a crash');
 is($four->query($both), '40|two|1011', 'the new node follows the same rules');
-ok(poll_until(90, sub { $c->query(2, "SELECT count(*) FROM mtm.conflict_history WHERE noted_at < '2002-01-01'") == 0 }),
+ok(poll_until(sub { $c->query(2, "SELECT count(*) FROM mtm.conflict_history WHERE noted_at < '2002-01-01'") == 0 }),
 	'old conflicts are purged in spite of the publications');
 $c->query(1, "SELECT mtm.part_node('four')");
 

@@ -69,7 +69,7 @@ sub merge_on
 	for my $other (grep { $_ != $here } $c->nodes)
 	{
 		my $position = $node{$other}->query('SELECT mtm.journal_position()');
-		$node{$here}->query("SELECT mtm.wait_for_node($other, $position, '60 s')") eq 't' or die "the merge has stopped on node $here";
+		$node{$here}->query("SELECT mtm.wait_for_node($other, $position, '$TIMEOUT s')") eq 't' or die "the merge has stopped on node $here";
 	}
 	return;
 }
@@ -122,7 +122,7 @@ $node{1}->query("BEGIN; SELECT mtm.set_column_merge('secret')");
 $node{2}->send("SELECT mtm.set_duplicate_merge('secret')");
 $c->wait_until_waits($node{2}, "wait_event_type IN ('Extension', 'Lock')");
 $node{1}->query('COMMIT');
-$node{2}->received_state(60);
+$node{2}->received_state;
 $c->everywhere_is("SELECT label FROM pg_seclabels WHERE objname IN ('login', 'secret') ORDER BY objname",
 	"column_merge\ncolumn_merge, duplicate_merge", 'the two options of a table are independent');
 like(($c->try(1, "SET ROLE stranger; SELECT mtm.set_duplicate_merge('login')"))[1], qr/^42501: must be owner/, 'only the owner chooses');

@@ -22,7 +22,7 @@ sub wait_for
 {
 	my ($here, $node, $there) = @_;
 	my $position = $there->query('SELECT mtm.journal_position()');
-	$here->query("SELECT mtm.wait_for_node($node, $position, '60 s')") eq 't' or die "what node $node wrote is not merged";
+	$here->query("SELECT mtm.wait_for_node($node, $position, '$TIMEOUT s')") eq 't' or die "what node $node wrote is not merged";
 	return;
 }
 
@@ -278,7 +278,7 @@ $c->pause_appliers;
 $one->query($_) for $delete, 'BEGIN', 'INSERT INTO parent VALUES (1, 5)';
 $two->query($refer);
 kill 'CONT', $exchange[0];
-ok(poll_until(60, sub { $alone->query("SELECT pg_blocking_pids($exchange[0]) <> '{}'") eq 't' }), 'the merge waits for a session');
+ok(poll_until(sub { $alone->query("SELECT pg_blocking_pids($exchange[0]) <> '{}'") eq 't' }), 'the merge waits for a session');
 $one->query('COMMIT');
 wait_for($one, 2, $two);
 kill 'CONT', $exchange[1];

@@ -46,7 +46,7 @@ for ([ 1, 'a node that was away leaves the newer values' ],
 	$c->stop(3);
 	conflict($id, @between);
 	$c->start(3);
-	$c->wait_online(60) or die 'node 3 does not start';
+	$c->wait_online or die 'node 3 does not start';
 	$c->everywhere_is(values_of($id), 'new|new|', $name);
 }
 
@@ -61,10 +61,10 @@ my ($joiner, $holder) = (MtmSession->new($uri), $c->session(1));
 $joiner->query('CREATE EXTENSION multimaster');
 $holder->query('BEGIN; LOCK filler');
 $joiner->send(sprintf 'SELECT mtm.join_cluster($$%s$$, $$new$$, $$%s$$)', $c->uri(1), $uri);
-ok(poll_until(60, sub { $one->query('SELECT count(*) FROM pg_locks WHERE NOT granted') }), 'the copy has begun');
+ok(poll_until(sub { $one->query('SELECT count(*) FROM pg_locks WHERE NOT granted') }), 'the copy has begun');
 conflict(3);
 $holder->close;
-is($joiner->received_state(60), '', 'the node joins');
+is($joiner->received_state, '', 'the node joins');
 is($joiner->query(values_of(3)), 'new|new|', 'with what the others have made of it');
 
 done_testing;

@@ -26,7 +26,7 @@ $c->sync;
 my $s = $c->session(2);
 $s->query($_) for 'BEGIN', 'INSERT INTO t VALUES (1)';
 $c->query(1, 'TRUNCATE t');
-ok(poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND NOT granted") eq '1' }),
+ok(poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND NOT granted") eq '1' }),
 	'the merge of a TRUNCATE waits for a session');
 $s->query('COMMIT');
 $c->everywhere_is('TABLE t', '1', 'whose row is the later one, and stays');
@@ -66,9 +66,9 @@ for my $i (0 .. $#cases)
 	$s->query("BEGIN; $local");
 	$origin->query($remote);
 	my $merged = sprintf "mtm.wait_for_node(1, %s, '10 ms')", $origin->query('SELECT mtm.journal_position()');
-	poll_until(60, sub { $watcher->query("SELECT $merged OR pg_blocking_pids($exchange{2}) <> '{}'") eq 't' }) or die "$remote does not come";
+	poll_until(sub { $watcher->query("SELECT $merged OR pg_blocking_pids($exchange{2}) <> '{}'") eq 't' }) or die "$remote does not come";
 	$s->query('COMMIT');
-	poll_until(60, sub { $watcher->query("SELECT $merged") eq 't' }) or die "$remote is not merged";
+	poll_until(sub { $watcher->query("SELECT $merged") eq 't' }) or die "$remote is not merged";
 }
 kill 'CONT', $exchange{1};
 $c->sync;
@@ -106,7 +106,7 @@ BEGIN
 END
 $$;
 SQL
-ok(poll_until(60, sub { $c->query(2, 'SELECT count(*) FROM busy') eq '4000' }), 'what has gathered is sent, though nobody asks');
+ok(poll_until(sub { $c->query(2, 'SELECT count(*) FROM busy') eq '4000' }), 'what has gathered is sent, though nobody asks');
 cmp_ok($c->query(2, 'SELECT count(DISTINCT xmin::text) FROM busy'), '<', 50, '80 bursts of commits are merged in fewer transactions');
 
 # ---- but a merge holds its rows, and hides them, for no long time ----
@@ -136,13 +136,13 @@ $s->send('SELECT FROM account FOR UPDATE');
 $c->wait_until_waits($s, "wait_event_type = 'Lock'");
 $c->query(1, 'UPDATE account SET n = 1');
 my $blocker = qr/a lock has kept this node from merging .* process $idle->{backend}\./;
-ok(poll_until(30, sub { $c->log(2) =~ $blocker }), 'the log names the session that blocks the merge');
+ok(poll_until(sub { $c->log(2) =~ $blocker }), 'the log names the session that blocks the merge');
 like($c->query(2, 'SELECT status_text FROM mtm.status()'), $blocker, 'so does mtm.status()');
 cmp_ok(lag(), '>=', 1, 'the wait counts as lag');
 for my $node ($c->nodes)
 {
 	my ($code, $text);
-	poll_until(30, sub { ($code, $text) = $c->command('status', '-d', $c->uri($node)); $text =~ $blocker });
+	poll_until(sub { ($code, $text) = $c->command('status', '-d', $c->uri($node)); $text =~ $blocker });
 	like($text, qr/Node 2 cannot merge.*$blocker/s, "mtm status on node $node names it");
 	isnt($code, 0, 'and fails');
 }
@@ -152,6 +152,6 @@ $c->everywhere_is('SELECT n FROM account', '1', 'max_merge_delay ends a wait tha
 is($idle->state('COMMIT'), '40001', 'by aborting the blocker');
 $s->receive;
 unlike($c->query(2, 'SELECT status_text FROM mtm.status()'), qr/a lock/, 'the report ends with the wait');
-ok(poll_until(30, sub { lag() == 0 }), 'and so does the lag');
+ok(poll_until(sub { lag() == 0 }), 'and so does the lag');
 
 done_testing;

@@ -43,7 +43,7 @@ sub stays_small
 	$c->query(1, "$sql; INSERT INTO last VALUES (1)");
 	$c->query(2, $beside) if $beside;
 	kill 'CONT', @exchange;
-	poll_until(120, sub { $holder->query("SELECT pg_blocking_pids($exchange[1]) <> '{}'") eq 't' }) or die "$name: not merged";
+	poll_until(sub { $holder->query("SELECT pg_blocking_pids($exchange[1]) <> '{}'") eq 't' }) or die "$name: not merged";
 	cmp_ok(private_kb() - $at_first, '<', $MOST_KB, $name);
 	$holder->query('COMMIT');
 	return $c->sync;

@@ -66,7 +66,7 @@ sub merge_on
 	for my $other (grep { $_ != $here } $c->nodes)
 	{
 		my $position = $node{$other}->query('SELECT mtm.journal_position()');
-		$node{$here}->query("SELECT mtm.wait_for_node($other, $position, '60 s')") eq 't' or die "the merge has stopped on node $here";
+		$node{$here}->query("SELECT mtm.wait_for_node($other, $position, '$TIMEOUT s')") eq 't' or die "the merge has stopped on node $here";
 	}
 	return;
 }
@@ -105,7 +105,7 @@ for my $round (1 .. 4)
 }
 
 $node{1}->query('INSERT INTO c VALUES (0)');
-poll_until(60, sub { $stock->log =~ /ERROR/ || $subscriber->query('SELECT count(*) FROM c WHERE id = 0') });
+poll_until(sub { $stock->log =~ /ERROR/ || $subscriber->query('SELECT count(*) FROM c WHERE id = 0') });
 is($subscriber->query($_), $node{1}->query($_), "the subscriber has the same result for $_")
 	for 'SELECT id, u, n, a, b, md5(long) FROM p ORDER BY id', 'SELECT * FROM c ORDER BY id';
 is(($stock->log =~ /(ERROR.*)/)[0] // '', '', 'and has had no error');

@@ -106,7 +106,7 @@ $c->sync;
 $c->query(3, 'INSERT INTO obstacle VALUES (1)');
 $c->pause_appliers(2);
 $c->query(1, "INSERT INTO long SELECT g, repeat('x', 1000) FROM generate_series(10001, 15000) g");
-ok(poll_until(30, sub { $c->log(3) =~ /there is an obstacle/ }), 'an entry that cannot be merged');
+ok(poll_until(sub { $c->log(3) =~ /there is an obstacle/ }), 'an entry that cannot be merged');
 my @memory;
 for my $round (0 .. 40)
 {
@@ -125,7 +125,7 @@ cmp_ok(scalar(() = $c->log(3) =~ /cannot merge changes from node 1/g), '<=', 2, 
 kill 'CONT', $merging->(2);
 $c->query(3, 'DELETE FROM obstacle');
 merged('it is merged when the obstacle has gone');
-ok(poll_until(30, sub { $status->() =~ /^0 / && $seconds->() == 0 }), 'and the node is well again');
+ok(poll_until(sub { $status->() =~ /^0 / && $seconds->() == 0 }), 'and the node is well again');
 
 # ---- a value's cast to json, in what is noted of conflicts ----
 $c->script(1, <<'SQL');
@@ -167,12 +167,12 @@ is($c->query(1, "SELECT local_row FROM mtm.conflict_history WHERE relname = 't' 
 # ---- a node is lost ----
 my $told = () = $c->log(1) =~ /lost the connection to node 2/g;
 $c->kill(2);
-ok(poll_until(30, sub { (() = $c->log(1) =~ /lost the connection to node 2/g) > $told }), 'a node is killed');
+ok(poll_until(sub { (() = $c->log(1) =~ /lost the connection to node 2/g) > $told }), 'a node is killed');
 my ($why) = $c->log(1) =~ /.*lost the connection to node 2: (.*)/s;
 $why =~ s/\n.*//s;
 like($why, qr/^[\x20-\x7e]{10,}$/, 'and the log says how');
 $c->start(2);
-$c->wait_online(60);
+$c->wait_online;
 
 # ---- a node falls silent in the midst of a transaction that takes several answers ----
 $c->query(1, 'CREATE TABLE long_one (id int PRIMARY KEY, v text)');
@@ -192,15 +192,15 @@ for my $gate (@gates)
 	open my $f, '>', $gate or die "$gate: $!";
 }
 $c->query(1, 'INSERT INTO long_one SELECT g, md5(g::text) FROM generate_series(1, 50000) g');
-poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") }) or die "node 2 does not merge\n";
+poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") }) or die "node 2 does not merge\n";
 my $log_from = length $c->log(2);
 $c->kill(1, 'STOP');
 unlink @gates;
 # as a server wakes its processes for many a reason
-ok(poll_until(40, sub { kill 'USR1', $merging->(2); substr($c->log(2), $log_from) =~ /lost the connection to node 1/ }),
+ok(poll_until(sub { kill 'USR1', $merging->(2); substr($c->log(2), $log_from) =~ /lost the connection to node 1/ }),
 	'who is woken often gives up a silent node all the same');
 $c->query(3, 'INSERT INTO above VALUES (8, 1)');
-ok(poll_until(60, sub { $c->query(2, 'SELECT count(*) FROM above WHERE tenant = 8') }), 'and merges what others write');
+ok(poll_until(sub { $c->query(2, 'SELECT count(*) FROM above WHERE tenant = 8') }), 'and merges what others write');
 $c->kill(1, 'CONT');
 merged('the silent one answers again');
 $c->everywhere_is('SELECT count(*) FROM long_one', 50000, 'and all have its transaction');
@@ -221,7 +221,7 @@ for my $step ('BEGIN', "SELECT mtm.put_statement($version, $version, 0, 0, '$cha
 	$_->query($step) for @planting;
 }
 my $failed = qr/could not maintain the journal: relation "twice" already exists/;
-ok(poll_until(60, sub { (() = $c->log(1) =~ /$failed/g) > 2 }), 'a stored statement cannot be carried out, and is tried again');
+ok(poll_until(sub { (() = $c->log(1) =~ /$failed/g) > 2 }), 'a stored statement cannot be carried out, and is tried again');
 unlike($c->log(1), qr/stored DDL statement although [^\n]*\n[^\n]*STATEMENT/, 'the log does not name what failed before');
 unlike($c->log($_), qr/terminated by signal/, "node $_ goes on") for $c->nodes;
 

@@ -158,7 +158,7 @@ for ([ $one, 2, $two ], [ $two, 1, $one ])
 {
 	my ($here, $node, $there) = @$_;
 	my $position = $there->query('SELECT mtm.journal_position()');
-	$here->query("SELECT mtm.wait_for_node($node, $position, '50 s')") eq 't' or die "what node $node wrote is not merged";
+	$here->query("SELECT mtm.wait_for_node($node, $position, '$TIMEOUT s')") eq 't' or die "what node $node wrote is not merged";
 }
 both_are("SELECT string_agg(t::text, ' ' ORDER BY a, b) FROM t", '(1,x,2) (1,y,1) (2,x,1)', 'version 1.3: the later insert wins, and only its own key');
 

@@ -17,7 +17,7 @@ sub merge_on
 {
 	my ($i) = @_;
 	my $position = $node[ 1 - $i ]->query('SELECT mtm.journal_position()');
-	$node[$i]->query('SELECT mtm.wait_for_node(' . (2 - $i) . ", $position, '60 s')") eq 't' or die 'the merge has stopped';
+	$node[$i]->query('SELECT mtm.wait_for_node(' . (2 - $i) . ", $position, '$TIMEOUT s')") eq 't' or die 'the merge has stopped';
 	return;
 }
 
@@ -115,11 +115,11 @@ for my $first (0, 1)
 
 is($node[0]->query("SELECT count(*) FROM mtm.differences WHERE relation::text = 's0_$#cases.p'"), 1, 'the lost row is reported');
 is($node[0]->query("SELECT count(*) FROM mtm.differences WHERE relation::text !~ '_$#cases.p'"), 0, 'nothing else is');
-ok(poll_until(60, sub { join(' ', $c->mtm('status')) =~ /^8 .*mtm\.differences/s }), 'it is a problem in the status');
+ok(poll_until(sub { join(' ', $c->mtm('status')) =~ /^8 .*mtm\.differences/s }), 'it is a problem in the status');
 $node[0]->query(qq{SELECT mtm.restore_row(id, '{"id": 4}') FROM mtm.discarded_rows WHERE nspname = 's0_$#cases' AND resolution = 'row_lost'});
 merge_on(1);
 is($node[1]->query("SELECT * FROM s0_$#cases.p WHERE id = 4"), '4|20|0', 'one call restores it');
 $_->query('SELECT mtm.acknowledge_differences()') for @node;
-ok(poll_until(60, sub { ($c->mtm('status'))[0] == 0 }), 'until it is acknowledged');
+ok(poll_until(sub { ($c->mtm('status'))[0] == 0 }), 'until it is acknowledged');
 
 done_testing;

@@ -12,7 +12,7 @@ use Test::More;
 my $c = MtmCluster->new(nodes => 2, mode => 'eventual');
 
 check_triggers($c, [ changes => '', 'NEW.v := 0' ], [ raises => 'P0001|f', q{RAISE 'no'} ]);
-ok(poll_until(60, sub { $c->query(1, 'SELECT apply_failures FROM mtm.divergence() WHERE id = 2') eq '1' }), 'the other node is told');
+ok(poll_until(sub { $c->query(1, 'SELECT apply_failures FROM mtm.divergence() WHERE id = 2') eq '1' }), 'the other node is told');
 
 $c->query(1, <<'SQL');
 CREATE ROLE keeper;

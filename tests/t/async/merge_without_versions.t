@@ -27,7 +27,7 @@ sub settle
 			my $position = $sessions[ $node - 1 ]->query('SELECT mtm.journal_position()');
 			for my $s (map { $sessions[ $_ - 1 ] } grep { $_ != $node } @nodes)
 			{
-				$s->query("SELECT mtm.wait_for_node($node, $position, '60 s')") eq 't' or die "what node $node wrote is not merged";
+				$s->query("SELECT mtm.wait_for_node($node, $position, '$TIMEOUT s')") eq 't' or die "what node $node wrote is not merged";
 			}
 		}
 		$before = $newest;
@@ -77,10 +77,10 @@ is($_->query("SELECT count(*) FROM mtm.conflict_history WHERE remote_row IS NOT 
 
 # No node takes a write meanwhile, and the others may be far away
 $two->query($_) for "ALTER SYSTEM SET track_functions = 'all'", 'SELECT pg_reload_conf()';
-poll_until(30, sub { $c->query(2, 'SHOW track_functions') eq 'all' });
+poll_until(sub { $c->query(2, 'SHOW track_functions') eq 'all' });
 $one->query('CREATE TABLE many AS SELECT g AS id, repeat(md5(g::text), 30) AS what FROM generate_series(1, 10000) g');
 my $calls;
-poll_until(30, sub { $calls = $two->query("SELECT calls FROM pg_stat_user_functions WHERE funcname = 'put_statement'") });
+poll_until(sub { $calls = $two->query("SELECT calls FROM pg_stat_user_functions WHERE funcname = 'put_statement'") });
 is($calls, 3, '10 MB of rows are stored in three round trips');
 settle();
 is($_->query('SELECT count(*) FROM many WHERE what = repeat(md5(id::text), 30)'), 10000, 'and arrive') for @sessions;
@@ -113,7 +113,7 @@ kill 'CONT', $exchange[0];
 for my $node (2, 3)
 {
 	my $position = $c->query($node, 'SELECT mtm.journal_position()');
-	$one->query("SELECT mtm.wait_for_node($node, $position, '60 s')") eq 't' or die "what node $node wrote is not merged";
+	$one->query("SELECT mtm.wait_for_node($node, $position, '$TIMEOUT s')") eq 't' or die "what node $node wrote is not merged";
 }
 kill 'CONT', @exchange;
 all_have($t, '(,0)(,0)(1,1)', 'the lower row stays');

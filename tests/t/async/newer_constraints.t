@@ -10,7 +10,7 @@ use Test::More;
 
 plan skip_all => 'only PostgreSQL 18 and later have them' if postgres_version() < 18;
 
-my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => [ 'multimaster.max_apply_delay=120s', 'multimaster.ddl_timeout=120s' ]);
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => [ 'multimaster.max_apply_delay=1h', 'multimaster.ddl_timeout=1h' ]);
 my @exchange = map { $c->worker_pid($_, 'applier') } $c->nodes;
 my ($one, $two) = map { $c->session($_) } $c->nodes;
 

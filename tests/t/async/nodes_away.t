@@ -22,10 +22,10 @@ $c->sync;
 sub await
 {
 	my ($node, $sql, $expected) = @_;
-	return poll_until(60, sub { ($c->try($node, $sql))[0] eq $expected });
+	return poll_until(sub { ($c->try($node, $sql))[0] eq $expected });
 }
 
-sub start { $c->start($_) for @_; return $c->wait_online(60, @_) || die "nodes @_ do not start"; }
+sub start { $c->start($_) for @_; return $c->wait_online(@_) || die "nodes @_ do not start"; }
 
 # ---- two sides that never meet: nodes 1, 3 and 4, and then node 2 ----
 
@@ -57,7 +57,7 @@ start(1, 4);
 ok(await(1, 'SELECT state FROM mtm.members WHERE id = 3', 'parted'), 'they learn of it when they return');
 $c->query(4, "INSERT INTO t VALUES (4, 'via 1')");
 ok(await(1, 'SELECT count(*) FROM t', 3), 'only node 1 has the last row of node 4');
-ok(poll_until(60, sub { $c->log(2) =~ /cannot merge changes from node 1/ }), 'because the merge of node 2 has stopped');
+ok(poll_until(sub { $c->log(2) =~ /cannot merge changes from node 1/ }), 'because the merge of node 2 has stopped');
 $c->kill(4);
 
 # A statement of node 1, which nodes 1 and 2 have told each other and node 4 about

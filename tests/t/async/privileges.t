@@ -148,7 +148,7 @@ like(($c->try($_, $node_1_as->('member')))[1], qr/^55000.*lacks EXECUTE on mtm.r
 $c->query(1, "GRANT EXECUTE ON ROUTINE mtm.$_ TO member, capture") for qw(read_journal wait_for_news);
 $c->sync;
 $c->query(2, $node_1_as->('member'));
-ok(poll_until(30, sub { $c->query(1, "SELECT count(*) FROM pg_stat_activity WHERE usename = 'member'") >= 2 }), 'the nodes use another role');
+ok(poll_until(sub { $c->query(1, "SELECT count(*) FROM pg_stat_activity WHERE usename = 'member'") >= 2 }), 'the nodes use another role');
 $c->query(1, 'INSERT INTO t VALUES (-1)');
 $c->everywhere_is('SELECT count(*) FROM t', 2, 'which can read the journal');
 is(MtmSession->new($c->uri(1) . ' user=capture')->state("SELECT mtm.read_journal(cluster_id, 2, 0, 0, '{}', 1) FROM mtm.status()"), '42501',
@@ -157,7 +157,7 @@ $c->query(2, $node_1_as->('postgres'));
 $c->sync;
 
 $third->stop;
-ok(poll_until(30, sub { $c->query(1, 'SELECT connected FROM mtm.nodes() WHERE id = 3') eq 'f' }), 'a node is out of reach');
+ok(poll_until(sub { $c->query(1, 'SELECT connected FROM mtm.nodes() WHERE id = 3') eq 'f' }), 'a node is out of reach');
 is(($c->try(1, "SELECT mtm.alter_node(3, '$_')"))[1], '', 'its string can be changed to any role') for "$uri user=ordinary", $uri;
 $third->start;
 $c->sync;

@@ -21,7 +21,7 @@ for my $end (qw(stop kill))
 	{
 		$c->$end(1);
 		$c->start(1);
-		$c->wait_online(60, 1);
+		$c->wait_online(1);
 	}
 	$c->query(1, "UPDATE t SET v = 'earlier'");
 	$other->query("UPDATE t SET v = 'later than $end'");

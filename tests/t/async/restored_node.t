@@ -27,7 +27,7 @@ sub new_cluster
 sub start
 {
 	$c->start($_) for @_;
-	$c->wait_online(60, @_) or die "nodes @_ are not online\n";
+	$c->wait_online(@_) or die "nodes @_ are not online\n";
 	return;
 }
 
@@ -65,7 +65,7 @@ sub is_disabled
 {
 	my ($node, $reason, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	poll_until(60, sub { $c->status_of($node) eq 'disabled' });
+	poll_until(sub { $c->status_of($node) eq 'disabled' });
 	return like(($c->try($node, $rows))[1], $reason, $name);
 }
 
@@ -77,7 +77,7 @@ new_cluster(2);
 for my $node (1, 2)
 {
 	$c->query($node, "SET synchronous_commit = off; INSERT INTO t VALUES ($node + 1)");
-	poll_until(60, sub { $c->query(3 - $node, 'SELECT max(id) FROM t') == $node + 1 });
+	poll_until(sub { $c->query(3 - $node, 'SELECT max(id) FROM t') == $node + 1 });
 	$c->kill($_) for 1 .. $node;
 	start(1 .. $node);
 }
@@ -99,7 +99,7 @@ is_disabled(2, $set_back, 'a node that lost only merged changes is detected, aft
 is($c->query(1, $rows), '1 2 3 4', 'the other one has taken nothing from it');
 like(($c->try(1, 'CREATE TABLE u ()'))[1], $set_back, 'DDL fails with the cause');
 my $status;
-ok(poll_until(40, sub { ($status = ($c->command('status', '-d', $c->uri(1)))[1]) =~ /^ +2 +disabled .*$set_back.*join again/ms }),
+ok(poll_until(sub { ($status = ($c->command('status', '-d', $c->uri(1)))[1]) =~ /^ +2 +disabled .*$set_back.*join again/ms }),
 	'mtm status on the other node shows its state and the whole reason') or diag($status);
 
 # ---- only node 1 knows of the loss, and returns when node 2 has followed the restored node ----

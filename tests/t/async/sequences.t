@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => [ 'statement_timeout=30s', 'multimaster.max_apply_delay=60s' ]);
+my $c = MtmCluster->new(nodes => 2, mode => 'eventual', set => [ "statement_timeout=${TIMEOUT}s", 'multimaster.max_apply_delay=1h' ]);
 my @sessions = map { $c->session($_) } ($c->nodes) x 3;
 my $tables = 0;
 

@@ -33,7 +33,7 @@ sub memory
 	$c->sync;
 	my $from = length $c->log(2);
 	$c->query(2, 'SELECT pg_log_backend_memory_contexts(' . $c->worker_pid(2, $c->applying_worker) . ')');
-	poll_until(60, sub { substr($c->log(2), $from) =~ /Grand total/ }) or die "the applier does not log its memory\n";
+	poll_until(sub { substr($c->log(2), $from) =~ /Grand total/ }) or die "the applier does not log its memory\n";
 	return (
 		applier => sum(substr($c->log(2), $from) =~ /level: \d+; multimaster .* (\d+) used/g),
 		session => $session->query("SELECT sum(used_bytes) FROM pg_backend_memory_contexts WHERE name LIKE 'multimaster%'"));

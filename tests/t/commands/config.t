@@ -27,7 +27,7 @@ sub shows
 	my ($name, $value, @nodes) = @_;
 	for my $node (@nodes)
 	{
-		ok(poll_until(60, sub { $c->query($node, "SHOW $name") eq $value }), "node $node has $name = $value");
+		ok(poll_until(sub { $c->query($node, "SHOW $name") eq $value }), "node $node has $name = $value");
 	}
 	return;
 }
@@ -74,7 +74,7 @@ $c->query(1, 'GRANT EXECUTE ON FUNCTION mtm.problems TO PUBLIC');
 
 my $taken = IO::Socket::INET->new(LocalAddr => '127.0.0.1', Listen => 1) or die $!;
 alter_system(2, 'SET multimaster.http_port = ' . $taken->sockport);
-poll_until(60, sub { has_problem(2, 'endpoint_down') });
+poll_until(sub { has_problem(2, 'endpoint_down') });
 run_as($_, ['status'], 4, qr/HTTP endpoint of node 2/) for qw(boss watcher);
 alter_system(2, 'RESET multimaster.http_port');
 
@@ -152,17 +152,17 @@ run_as('boss', ['status'], 0, qr/vary between nodes: timezone\./);
 run_as('boss', [qw(config show)], 0, qr/Oslo.*Tokyo.*overridden/);
 
 $c->stop(3);
-poll_until(60, sub { $c->query(1, "SELECT status = 'online' AND NOT n.connected FROM mtm.status(), mtm.nodes() n WHERE id = 3") eq 't' });
+poll_until(sub { $c->query(1, "SELECT status = 'online' AND NOT n.connected FROM mtm.status(), mtm.nodes() n WHERE id = 3") eq 't' });
 run_as('boss', [qw(config set work_mem=11MB)], 0, qr/node 3.*when it is online again/);
 run_as('boss', [qw(config reset syslog_ident)], 0, qr/postgres/);
 run_as('boss', [qw(config set max_connections=20)], 0, qr/restart pending/);
 run_as('boss', [qw(config show)], 4, qr/node 3/);
 $c->start(3);
-$c->wait_online(60);
+$c->wait_online;
 shows(work_mem => '11MB', 1 .. 3);
 shows(syslog_ident => 'postgres', 1 .. 3);
 shows(timezone => 'Europe/Oslo', 2);
-poll_until(60, sub { has_problem(3, 'setting_rejected') });
+poll_until(sub { has_problem(3, 'setting_rejected') });
 run_as('watcher', ['status'], 4, qr/Node 2 .*need a restart.*Node 3 could not apply .*max_connections/s);
 run_as('boss', [qw(config reset max_connections)], 0, qr//);
 run_as('boss', ['status'], 0, qr/\A(?!.*restart)/s);
@@ -201,7 +201,7 @@ is(offline(1, @$_), 2, "--dir refuses @$_") for [qw(reset shared_preload_librari
 is(offline($_, qw(set shared_preload_libraries=multimaster)), 0, "the value is taken back on node $_") for 1 .. 3;
 is(offline(2, qw(reset WORK_MEM)), 0, 'another one is removed');
 $c->start($_) for 1 .. 3;
-$c->wait_online(60) or timed_out('the nodes do not return');
+$c->wait_online or timed_out('the nodes do not return');
 run_as('boss', [qw(config show shared_preload_libraries)], 0, qr/(?:overridden.*){3}/s);
 run_as('boss', [qw(config set shared_preload_libraries=multimaster)], 0, qr/(?:ok\b.*){3}/s);
 shows(work_mem => '4MB', 2);
@@ -215,13 +215,13 @@ for my $node (2, 1)
 {
 	$c->stop(3 - $node);
 	$c->start(1) if $node == 1;
-	ok(poll_until(60, sub { ($c->try($node, "SELECT mtm.set_config('work_mem', '1${node}MB')"))[1] eq '' }), "node $node alone");
+	ok(poll_until(sub { ($c->try($node, "SELECT mtm.set_config('work_mem', '1${node}MB')"))[1] eq '' }), "node $node alone");
 	$c->query(2, "SELECT mtm.set_config('max_files_per_process', '900')") if $node == 2;
 }
 $c->start(2);
 shows(work_mem => '11MB', 1, 2);
 shows(max_files_per_process => 900, 2);
-ok(poll_until(60, sub { has_problem(1, 'restart_pending') }), 'node 1 gets what it has missed');
+ok(poll_until(sub { has_problem(1, 'restart_pending') }), 'node 1 gets what it has missed');
 run_as('boss', [qw(config show max_files_per_process)], 0, qr/1000.*restart pending\s.*900.*ok/);
 
 done_testing();

@@ -96,7 +96,7 @@ like(($c->try(2, $add))[1], qr/would run the recovery_end_command of node 1/, 'a
 shell("echo \"archive_library = ''\" > third/conf.d/archive.conf");
 pg_ctl('third', '-o', "-c archive_mode=on -c 'archive_command=cp %p $top/own/%f' -c work_mem=9MB", 'restart');
 is($c->query(2, $add), 3, 'it accepts an archive of its own');
-ok(poll_until(40, sub { -e "$top/own/00000002.history" }), 'which is used');
+ok(poll_until(sub { -e "$top/own/00000002.history" }), 'which is used');
 
 # --- the rebuild of a node that archives ---
 
@@ -106,7 +106,7 @@ is($c->query(2, 'SELECT status FROM mtm.status()'), 'online', 'is refused before
 $c->query(1, 'CREATE TABLE t (a int)');
 shell('chmod 500 own');
 my $waiting = psql_ok($third, 'CHECKPOINT', 'SELECT pg_walfile_name(pg_switch_wal())');
-ok(poll_until(40, sub { my ($code, $text) = mtm('status', '-d', $c->uri(1)); $code == 4 && $text =~ /Node 3 cannot archive/ }),
+ok(poll_until(sub { my ($code, $text) = mtm('status', '-d', $c->uri(1)); $code == 4 && $text =~ /Node 3 cannot archive/ }),
 	'status reports a failing archiver');
 pg_ctl('third', '-m', 'immediate', 'stop');
 shell('chmod 700 own');
@@ -118,7 +118,7 @@ is(psql_ok($third, 'SHOW work_mem'), '9MB', 'the rest of the command line stays'
 ok(-s "$top/third.before-mtm/pg_wal/$waiting", 'WAL that was not archived is kept');
 like((mtm('status', '-d', $c->uri(1)))[1], qr/Node 3 has not archived its WAL since it was rebuilt/, 'status tells');
 psql_ok($third, 'ALTER SYSTEM RESET mtm.archive_wanted', 'SELECT pg_reload_conf()');
-ok(poll_until(40, sub { (mtm('status', '-d', $c->uri(1)))[1] !~ /archive/ }), 'until it is told not to');
+ok(poll_until(sub { (mtm('status', '-d', $c->uri(1)))[1] !~ /archive/ }), 'until it is told not to');
 stop_and_check('third', 'rebuilt');
 is(shell('cksum own/*'), $own, 'nor in its former one');
 

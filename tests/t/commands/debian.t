@@ -78,7 +78,7 @@ my $tls = "host=localhost user=postgres dbname=postgres sslmode=verify-full sslr
 mtm_ok('an authority', 'cert', 'init-ca', $pki);
 my $said = mtm_ok('a certificate, installed', 'cert', 'issue', $pki, 'db1', '--host', 'localhost', '--install', "$dir/$one");
 like($said, qr{changed ssl_cert_file from $dir/own\.pem}, 'which says what was in use');
-ok(wait_for(10, sub { (psql("$tls port=$port1", 'SELECT 1'))[0] == 0 }), 'the server uses it');
+ok(poll_until(sub { (psql("$tls port=$port1", 'SELECT 1'))[0] == 0 }), 'the server uses it');
 is(slurp("$dir/own.pem") =~ /BEGIN CERTIFICATE/ ? 1 : 0, 1, 'the old one is left as it was');
 
 # --- a standby -------------------------------------------------------------

@@ -62,7 +62,7 @@ $text = mtm_ok('the same with a referee', @create, '--referee', 'port=' . ($port
 like($text, qr/^The cluster already exists, and the referee can be added\.$/m, 'leaves the nodes as they are');
 unlike($text, qr/one: (?:settings|restarting)/, 'and does not restart them');
 my $members = "SELECT string_agg(kind || ' ' || state, ', ' ORDER BY id) FROM mtm.nodes()";
-ok(wait_for(20, sub { psql_ok("port=$port dbname=mydb", $members) eq 'node online, node online, referee online' }), 'it votes');
+ok(poll_until(sub { psql_ok("port=$port dbname=mydb", $members) eq 'node online, node online, referee online' }), 'it votes');
 mtm_is('once more', 0, qr/^The cluster already exists: /m, @create, '--referee', 'port=' . ($port + 2));
 
 # --- a node gets a new copy ---------------------------------------------------------
@@ -81,6 +81,6 @@ system("pg_ctlcluster $version two stop") == 0 or die;
 my $command = join ' ', map { "'$_'" } $ENV{MTM}, @rebuild, "host=127.0.0.1 port=$port user=postgres dbname=mydb";
 my $said = qx(runuser -u postgres -- env PGPASSWORD=for-the-test $command 2>&1);
 is($?, 0, 'rebuilt by the server\'s user') or diag($said);
-ok(wait_for(20, sub { (psql("port=$port dbname=mydb", $members))[1] =~ /^node online, node online, referee online$/m }), 'all are online');
+ok(poll_until(sub { (psql("port=$port dbname=mydb", $members))[1] =~ /^node online, node online, referee online$/m }), 'all are online');
 
 done_testing();

@@ -122,7 +122,7 @@ sub without_copy
 	my $members = $c->query(1, 'SELECT string_agg(id::text, \' \') FROM mtm.nodes() WHERE id > 3') || '';
 	for my $id (split / /, $members)
 	{
-		poll_until(60, sub { ($c->home->try(1, "SELECT mtm.drop_node($id)"))[1] eq '' });
+		poll_until(sub { ($c->home->try(1, "SELECT mtm.drop_node($id)"))[1] eq '' });
 	}
 	# also when it was dropped before: the next one is node 4 again
 	$c->home->try(1, "SELECT mtm.free_number($_)") for 4, split / /, $members;
@@ -159,10 +159,10 @@ sub with_half_lost
 	without_small();
 	mtm_ok('four nodes', 'sandbox', 'create', $small, '--nodes', 4, '--port', $port + 2);
 	mtm('sandbox', 'kill', $small, 2);
-	poll_until(30, sub { (psql(small_node(1), 'CREATE TABLE IF NOT EXISTS t ()'))[0] == 0 });
+	poll_until(sub { (psql(small_node(1), 'CREATE TABLE IF NOT EXISTS t ()'))[0] == 0 });
 	mtm('sandbox', 'kill', $small, $_) for 3, 4;
 	mtm('sandbox', 'start', $small, 2);
-	ok(poll_until(60, sub { both_small('SELECT status FROM mtm.status()', 'isolated') }), 'two of them are left');
+	ok(poll_until(sub { both_small('SELECT status FROM mtm.status()', 'isolated') }), 'two of them are left');
 	return;
 }
 
@@ -173,7 +173,7 @@ sub answers { my ($sql, $expected) = @_; return (psql("host=$new.mtm port=$port 
 sub is_in_service
 {
 	my ($node, $expected) = @_;
-	return poll_until(30, sub { $c->query(3, "SELECT service FROM mtm.nodes() WHERE id = $node") eq $expected });
+	return poll_until(sub { $c->query(3, "SELECT service FROM mtm.nodes() WHERE id = $node") eq $expected });
 }
 
 # Killed before its last step, a command leaves the empty directory, which no longer tells whose it was
@@ -200,11 +200,11 @@ sub stop_applier
 {
 	lose_row();
 	$c->query(1, 'UPDATE damaged SET id = 1');
-	poll_until(60, sub { $c->status_of(2) eq 'disabled' }) or die 'node 2 has not stopped';
+	poll_until(sub { $c->status_of(2) eq 'disabled' }) or die 'node 2 has not stopped';
 	return;
 }
 
-sub has_row { return poll_until(30, sub { ($c->try(2, 'TABLE damaged'))[0] eq '1' }); }
+sub has_row { return poll_until(sub { ($c->try(2, 'TABLE damaged'))[0] eq '1' }); }
 
 sub is_upgrading { $c->sync; return $c->home->query(3, 'SELECT count(*) FROM mtm.major_upgrade'); }
 sub cancel_upgrade { return $c->home->query(1, 'SELECT mtm.cancel_major_upgrade()'); }
@@ -227,7 +227,7 @@ my %changes = (
 		holds => sub { plain_file("$work/haproxy.cfg") } },
 	'proxy config pgbouncer' => { quick => 1, line => [ @sandbox, '--write', "$work/pgbouncer.ini" ],
 		holds => sub { plain_file("$work/pgbouncer.ini") } },
-	'cluster verify' => { quick => 1, line => [@sandbox], holds => sub { $c->wait_online(30) } },
+	'cluster verify' => { quick => 1, line => [@sandbox], holds => sub { $c->wait_online } },
 	'cluster upgrade begin' => { quick => 1, line => [ @sandbox, '--to', postgres_version() + 1 ], before => \&cancel_upgrade,
 		holds => \&is_upgrading, after => \&cancel_upgrade },
 	'cluster upgrade cancel' => { quick => 1, line => [@sandbox], holds => sub { !is_upgrading() },
@@ -264,13 +264,13 @@ my %changes = (
 	'standby remove' => { line => [ '--dir', $new ], before => \&with_standby, again => qr/is not a standby created by mtm/,
 		holds => sub { is_gone($new) && is_gone("$new.mtm") && nothing_left() } },
 	'node add' => { quick => 1, line => [ @from, '--port', $port, '--host', '127.0.0.1' ], before => \&without_copy, again => qr/is a node's data directory/,
-		holds => sub { poll_until(30, sub { $c->query(1, 'SELECT count(*) FROM mtm.nodes() WHERE id > 3 AND state = \'online\'') eq '1' }) && nothing_left() },
+		holds => sub { poll_until(sub { $c->query(1, 'SELECT count(*) FROM mtm.nodes() WHERE id > 3 AND state = \'online\'') eq '1' }) && nothing_left() },
 		after => \&without_copy },
 	'node drop' => { line => [ 4, @sandbox ], before => sub { without_copy(); mtm('node', 'add', @from, '--port', $port, '--host', '127.0.0.1') },
 		again => qr/has no node 4/, holds => sub { $c->query(1, 'SELECT count(*) FROM mtm.nodes()') eq '3' }, after => \&without_copy },
 	'node rebuild' => { line => [ '--from', $c->uri(1), '--dir', "$c->{dir}/node3", '--yes' ], again => qr/node 3 is online/,
-		before => sub { $c->stop(3); poll_until(30, sub { $c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 3') ne 'online' }) },
-		holds => sub { $c->wait_online(60) && $c->query(3, 'SHOW cluster_name') eq 'node3' && !-e "$c->{dir}/node3.rebuild" && nothing_left() } },
+		before => sub { $c->stop(3); poll_until(sub { $c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 3') ne 'online' }) },
+		holds => sub { $c->wait_online && $c->query(3, 'SHOW cluster_name') eq 'node3' && !-e "$c->{dir}/node3.rebuild" && nothing_left() } },
 	'cluster create' => { line => [ "a=host=127.0.0.1 port=@{[ $port + 1 ]} user=postgres dbname=shop", '--yes' ],
 		before => sub {
 			without_small();
@@ -283,12 +283,12 @@ my %changes = (
 		},
 		holds => sub { (psql("host=127.0.0.1 port=@{[ $port + 1 ]} user=postgres dbname=shop", 'SELECT status FROM mtm.status()'))[1] eq 'online' } },
 	'cluster force-quorum' => { line => [ '-d', small_node(1), '--yes' ], before => \&with_half_lost, again => qr/this node is online, not isolated/,
-		holds => sub { poll_until(30, sub { both_small("SELECT string_agg(id || kind || state, ' ' ORDER BY id) FROM mtm.nodes()", '1nodeonline 2nodeonline') }) },
+		holds => sub { poll_until(sub { both_small("SELECT string_agg(id || kind || state, ' ' ORDER BY id) FROM mtm.nodes()", '1nodeonline 2nodeonline') }) },
 		after => \&without_small },
 	'sandbox create' => { line => [ $small, '--port', $port + 2 ], before => \&without_small,
 		again => qr/is a sandbox already/, instead => [ 'sandbox', 'destroy', $small ], holds => sub { (mtm('sandbox', 'status', $small))[0] == 0 } },
 	'sandbox stop' => { line => [ $c->{dir}, 2 ], before => sub { $c->start(2) }, holds => sub { $c->status_of(2) eq 'unreachable' }, after => sub { $c->start(2) } },
-	'sandbox start' => { line => [ $c->{dir}, 2, '--wait' ], before => sub { $c->stop(2) }, holds => sub { $c->wait_online(60) } },
+	'sandbox start' => { line => [ $c->{dir}, 2, '--wait' ], before => sub { $c->stop(2) }, holds => sub { $c->wait_online } },
 	'sandbox kill' => { line => [ $c->{dir}, 2 ], before => sub { $c->start(2) }, again => qr/node 2 is not running/,
 		holds => sub { $c->status_of(2) eq 'unreachable' }, after => sub { $c->start(2) } },
 	'sandbox destroy' => { line => [$small], before => sub { mtm('sandbox', 'create', $small, '--port', $port + 2) unless -e "$small/sandbox.conf" },
@@ -394,7 +394,7 @@ for my $command (grep { !$reads{$_} && !$not_here{$_} } @commands)
 	$how->{after}->() if $how->{after};
 	ok(nothing_left(), "$command: leaves nothing on the node that it asked") or diag("$said\n", $c->query(1, 'TABLE pg_file_settings'));
 }
-ok($c->wait_online(60), 'the cluster is as before');
+ok($c->wait_online, 'the cluster is as before');
 
 END
 {

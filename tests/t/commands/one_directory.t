@@ -58,9 +58,9 @@ sub killed_before
 {
 	my $dir = $c->data_directory(2);
 	open my $client, '|-', pg_program('psql'), '-Xq', '-d', $c->uri(2) . ' application_name=holder' or die $!;
-	ok(poll_until(30, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'holder'") }), 'a client');
+	ok(poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'holder'") }), 'a client');
 	kill 'TERM', slurp("$dir/postmaster.pid") =~ /^(\d+)/;
-	ok(poll_until(30, sub { slurp("$dir/postmaster.pid") =~ /^stopping/m }), 'keeps the server from ending');
+	ok(poll_until(sub { slurp("$dir/postmaster.pid") =~ /^stopping/m }), 'keeps the server from ending');
 	mtm_is('start', 7, qr/the server of node 2 is still shutting down after 1 s/, 'sandbox', 'start', $c->{dir}, 2, '--timeout', 1);
 	my $start = beside($program, 'sandbox', 'start', $c->{dir}, 2, '--wait');
 	like(scalar <$start>, qr/the server of node 2 is shutting down/, 'another one waits');
@@ -78,7 +78,7 @@ sub killed_before
 	like(slurp("/proc/$sleeper/stat"), qr/\) S /, 'the shell lives');
 	kill 'KILL', $sleeper;
 	close $shell;
-	ok($c->wait_online(60), 'all are online');
+	ok($c->wait_online, 'all are online');
 }
 
 # --- two commands at once ---

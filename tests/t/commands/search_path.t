@@ -47,7 +47,7 @@ like(mtm_ok('status', 'status', '-d', $c->uri(1)), qr/online/, 'tells the state'
 (my $console = $c->proxy_uri('any')) =~ s/dbname=\S+/dbname=pgbouncer/;
 is(system('psql', '-Xq', '-d', $console, '-c', 'RECONNECT'), 0, 'pool');
 my $pool = $c->proxy_uri('writer');
-ok(poll_until(60, sub { eval { MtmSession->new($pool)->query('SHOW search_path') } }), 'answers');
+ok(poll_until(sub { eval { MtmSession->new($pool)->query('SHOW search_path') } }), 'answers');
 like(mtm_ok('status through the pool', 'status', '-d', $pool), qr/online/, 'tells the state');
 my @pooled = map { MtmSession->new($pool) } 1 .. 3;
 $_->query('BEGIN') for @pooled;

@@ -43,7 +43,7 @@ mtm_is('it needs confirmation', 6, qr/confirmation is required/, @standardize, '
 $c->stop(3);
 mtm_is('it needs all nodes', 3, qr/could not connect to node 3; nothing was changed/, @standardize, '--keep-local', '--yes');
 $c->start(3);
-$c->wait_online(60) or timed_out('node 3 does not return');
+$c->wait_online or timed_out('node 3 does not return');
 is_unchanged('none of that has changed anything');
 
 # --- the conversion ---
@@ -53,14 +53,14 @@ mtm_ok('a standby', qw(standby create --from), $c->uri(1), '--dir', $standby, '-
 mtm_is('the cluster becomes standard', 0, qr/"old one" stays local.*now standard.*restart of node 1, node 2, node 3/s,
 	@standardize, '--keep-local', '--yes');
 mtm_is('and is so when asked again', 0, qr/already standard/, @standardize, '--keep-local', '--dry-run');
-ok(poll_until(30, sub { deviations() eq join "\n", map { "Node $_ has no failover slots until it is restarted." } $c->nodes }),
+ok(poll_until(sub { deviations() eq join "\n", map { "Node $_ has no failover slots until it is restarted." } $c->nodes }),
 	'the status asks for the restarts') or diag(deviations());
 
 # The standby's configuration files know nothing of that
 {
 	my $copy = "host=127.0.0.1 port=$standby_port user=postgres dbname=mydb";
 
-	ok(poll_until(60, sub { (psql($copy, 'SHOW mtm.standardized'))[1] eq 'on' }), 'the standby follows');
+	ok(poll_until(sub { (psql($copy, 'SHOW mtm.standardized'))[1] eq 'on' }), 'the standby follows');
 	mtm_ok('is promoted', qw(standby promote --force --dir), $standby);
 	mtm_is('and becomes a cluster', 0, qr/like the standard cluster/, 'cluster', 'create', "main=$copy", '--yes');
 	is(psql_ok($copy, "SELECT current_setting('multimaster.standard'), current_setting('multimaster.failover_slots'), mtm.new_databases()"),
@@ -73,7 +73,7 @@ for my $node ($c->nodes)
 {
 	$c->stop($node);
 	$c->start($node);
-	$c->wait_online(60) or timed_out("node $node does not return");
+	$c->wait_online or timed_out("node $node does not return");
 }
 mtm_is('the status shows the choice', 0, qr/This is a standard cluster/, 'status', '-d', $c->uri(1), '--wait');
 ok(status()->{standard}, 'also in JSON');
@@ -87,14 +87,14 @@ $shop->query(2, 'SET ROLE tenant; CREATE TABLE orders (id int PRIMARY KEY); INSE
 $shop->everywhere_is("SELECT id, mtm.consistency(), current_setting('multimaster.read_lease') FROM orders", '1|strict|100ms',
 	'a new database is replicated, with strict consistency and read leases');
 $shop->query(1, "SELECT pg_create_logical_replication_slot('feed', 'pgoutput')");
-ok(poll_until(30, sub { $shop->query(3, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'feed'") }), 'a slot reaches the other nodes');
+ok(poll_until(sub { $shop->query(3, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'feed'") }), 'a slot reaches the other nodes');
 $shop->query(1, "SELECT pg_drop_replication_slot('feed')");
 mtm_is('the reserve slot does not prevent a lower wal_level', 0, qr/restart pending/, qw(config set wal_level=replica -d), $c->uri(1));
 $c->stop(3);
 my $http_port = $c->{port} + 2 + 8008 - 5432;
 mtm_is('a node that is down keeps its own health port', 0, qr/server node3 .* port $http_port\b/, 'proxy', 'config', 'haproxy', '-d', $c->uri(1));
 $c->start(3);
-$c->wait_online(60) or timed_out('node 3 does not return');
+$c->wait_online or timed_out('node 3 does not return');
 is($c->query(3, "SELECT current_setting('multimaster.failover_slots'), count(*) FROM pg_replication_slots"), 'off|0', 'which turns failover slots off');
 mtm_is('cluster verify covers all databases', 0, qr/in 4 databases/, 'cluster', 'verify', '-d', $c->uri(1));
 mtm_is('unless tables are named', 0, qr/in database "shop"/, 'cluster', 'verify', '-d', $shop->uri(1), 'orders');

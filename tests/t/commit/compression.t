@@ -95,7 +95,7 @@ $c->stop(3);
 $c->query(1, insert('t', $_)) for $MEDIUM, $STREAMED, $MEDIUM, $LARGE;
 $c->kill($_) for 1, 2;
 $c->start;
-ok($c->wait_online(60), 'all nodes are back');
+ok($c->wait_online, 'all nodes are back');
 $c->is_identical('after a crash, and catching up');
 
 done_testing;

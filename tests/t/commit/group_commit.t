@@ -61,7 +61,7 @@ sub wait_for_commits
 {
 	my ($node, $more) = @_;
 	my $before = commits($node);
-	return poll_until(120, sub { sleep 0.2; commits($node) > $before + $more });
+	return poll_until(sub { sleep 0.2; commits($node) > $before + $more });
 }
 
 # As last planned by the worker that runs now
@@ -72,13 +72,13 @@ sub group_size
 	return ($c->log($node) =~ /\[$pid\].*commits go in groups of (\d+)/g)[-1] // 1;
 }
 
-sub has_groups { my ($node) = @_; return poll_until(60, sub { group_size($node) > 1 }); }
+sub has_groups { my ($node) = @_; return poll_until(sub { group_size($node) > 1 }); }
 
 # Do so many commits of these nodes go into one flush of the leader's log?
 sub shares_flushes
 {
 	my ($at_least, @nodes) = @_;
-	return poll_until(30, sub {
+	return poll_until(sub {
 		my ($commits, $flushes) = (sum0(map { commits($_) } @nodes), flushes());
 		wait_for_commits($nodes[0], 300);
 		($commits, $flushes) = (sum0(map { commits($_) } @nodes) - $commits, flushes() - $flushes);
@@ -105,7 +105,7 @@ ok(has_groups(1), 'many do');
 ok(shares_flushes(3, 1), 'and share the flushes');
 is($session{1}->state('CREATE TABLE u AS SELECT generate_series(1, 20000) AS v'), '', 'DDL and fragments pass between groups');
 set_delay(1, 0);
-ok(poll_until(60, sub { group_size(1) == 1 }), 'not where that is turned off');
+ok(poll_until(sub { group_size(1) == 1 }), 'not where that is turned off');
 set_delay(1, '50ms');
 ok(has_groups(1), 'turned on again');
 # the last ones find no group that gets full
@@ -125,13 +125,13 @@ $_->() for @ends;
 set_delay($_, '50ms') for 2, 3;
 
 my $last = max(map { $session{$_}->query('SELECT mtm.applied_index()') } $c->nodes);
-ok(poll_until(60, sub { $session{1}->query("SELECT bool_and(applied_index >= $last) FROM mtm.stat_peers") eq 't' }),
+ok(poll_until(sub { $session{1}->query("SELECT bool_and(applied_index >= $last) FROM mtm.stat_peers") eq 't' }),
 	'all is applied although no further commit comes');
 $c->sync;
 $c->everywhere_is('SELECT count(*) FROM t', $inserted, 'every commit is there, once');
 
 # Proposals wait in the queues of all nodes, and at the leader
-my $load = $c->start_load('set', clients_per_node => 12, seconds => 300, reconnect => undef, isolation => 'rc', settle => 90);
+my $load = $c->start_load('set', clients_per_node => 12, seconds => 300, reconnect => undef, isolation => 'rc');
 for my $case (
 	[ 'the leader hands over', sub { $session{ leader() }->query('SELECT mtm.set_leader(' . (leader() % 3 + 1) . ')') } ],
 	[ "a follower's worker ends", sub { kill 'TERM', $c->worker_pid(leader() % 3 + 1, 'consensus') } ],

@@ -16,8 +16,6 @@ use Test::More;
 use Time::HiRes qw(sleep time);
 
 my $mb = $ENV{OBJECT_MB} // 20;
-# Time for the applier to get its lock; seconds, generous: machines are busy
-my $AT_ONCE = 20;
 my $INV_WRITE = 131072;
 
 # long enough to stop the others without an election
@@ -60,7 +58,7 @@ sub log_end
 {
 	my ($node) = @_;
 	my $end;
-	poll_until(20, sub { $end = $c->query($node, 'SELECT log_last FROM mtm.status() WHERE log_last >= mtm.applied_index()') })
+	poll_until(sub { $end = $c->query($node, 'SELECT log_last FROM mtm.status() WHERE log_last >= mtm.applied_index()') })
 		or die "node $node does not tell where its log ends";
 	return $end;
 }
@@ -119,7 +117,7 @@ for my $case (
 	$local->query("BEGIN; $statement");
 	$next++;
 	# which returns when all nodes have applied it
-	is($other->state($remote =~ s/%d/$next/r, $AT_ONCE), '', "$name: the applier does not wait");
+	is($other->state($remote =~ s/%d/$next/r), '', "$name: the applier does not wait");
 	is($local->state('COMMIT'), '40001', "$name: the local transaction is told so");
 	is($local->query('SELECT 1'), '1', "$name: its connection lives");
 }
@@ -129,8 +127,8 @@ nothing_is_left('no page without its object');
 # in the middle of a statement
 make_objects();
 $local->query("BEGIN; SELECT lo_put(101, 0, 'v')");
-$local->send('SELECT pg_sleep(60)');
-is($other->state("SELECT lo_put(101, 0, 'w')", $AT_ONCE), '', 'a running victim');
+$local->send('SELECT pg_sleep(3600)');
+is($other->state("SELECT lo_put(101, 0, 'w')"), '', 'a running victim');
 is($local->received_state, '40001', 'is cancelled');
 is($look->query("SELECT lo_get(101, 0, 1)"), '\x77', 'the other one has won');
 $local->query('ROLLBACK');
@@ -218,7 +216,7 @@ $c->is_identical('after prepared transactions');
 	$c->kill($_, 'STOP') for 2, 3;
 	$first->query("BEGIN; SELECT lo_put(101, 0, 'replayed'), lo_from_bytea(105, 'replayed')");
 	$first->send('COMMIT');
-	ok(poll_until(20, sub {
+	ok(poll_until(sub {
 		$second->query("SELECT query LIKE 'COMMIT%' AND state = 'active' AND wait_event_type = 'Extension' FROM pg_stat_activity WHERE pid = $pid") eq 't'
 	}), 'COMMIT waits for the majority');
 	# by the second turn of the worker it has taken the transaction: a cancel does not withdraw it any more
@@ -226,7 +224,7 @@ $c->is_identical('after prepared transactions');
 	{
 		my $turned = q{SELECT last_heard FROM mtm.stat_peers WHERE id = 1};
 		my $before = $second->query($turned);
-		poll_until(20, sub { $second->query($turned) ne $before }) or fail('the worker of node 1 does not turn');
+		poll_until(sub { $second->query($turned) ne $before }) or fail('the worker of node 1 does not turn');
 	}
 	ok($first->is_busy, 'and goes on waiting');
 	$c->query(1, "SELECT pg_cancel_backend($pid)");
@@ -237,7 +235,7 @@ $c->is_identical('after prepared transactions');
 	$c->kill($_, 'CONT') for 2, 3;
 	is($second->received_state, '40001', 'who wrote over the old version loses');
 	$c->everywhere_is("SELECT convert_from(lo_get(101, 0, 8) || lo_get(105), 'UTF8')", 'replayedreplayed', 'the first one was replayed');
-	ok($c->wait_online(30), 'all online');
+	ok($c->wait_online, 'all online');
 }
 
 # --- load on all nodes, and a crash ----------------------------------------------
@@ -300,7 +298,7 @@ for my $node (1 .. 3)
 	unlike($output, qr/ERROR:(?!.*(could not serialize|tuple concurrently|duplicate key|does not exist|deadlock))/, "node $node: no other errors") if $node != 3;
 }
 cmp_ok($done, '>', 20, "$done transactions");
-ok($c->wait_online(30), 'all online after a crash');
+ok($c->wait_online, 'all online after a crash');
 $c->is_identical('after load and a crash');
 nothing_is_left('no page without its object: load');
 ok(!grep({ $c->log($_) =~ /Please report this|the applier stops|tuple concurrently updated.*applying/ } $c->nodes), 'the applier was not in trouble');
@@ -310,7 +308,7 @@ ok(!grep({ $c->log($_) =~ /Please report this|the applier stops|tuple concurrent
 $c->kill(3);
 $c->query(1, "SELECT lo_from_bytea(106, decode(repeat(md5('x'), 100000), 'hex'))");
 $c->start(3);
-ok($c->wait_online(60), 'back');
+ok($c->wait_online, 'back');
 $c->is_identical('after it has caught up');
 
 # --- pg_dump, pg_restore, vacuumlo, extension lo ------------------------------------

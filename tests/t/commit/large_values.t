@@ -21,7 +21,7 @@ my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.max_log_size=8GB', 'mu
 sub log_end
 {
 	my $end;
-	poll_until(20, sub { $end = $c->query(1, 'SELECT log_last FROM mtm.status() WHERE log_last >= mtm.applied_index()') })
+	poll_until(sub { $end = $c->query(1, 'SELECT log_last FROM mtm.status() WHERE log_last >= mtm.applied_index()') })
 		or die 'node 1 does not tell where its log ends';
 	return $end;
 }

@@ -32,7 +32,7 @@ sub cancel_late
 	$there->query('INSERT INTO earlier VALUES (1)');
 	my $before = $there->query('SELECT mtm.last_commit()');
 	$w->put('Q', "$last\0");
-	my $ordered = poll_until(30, sub { $here->query("SELECT commit_index > $before FROM mtm.status()") eq 't' });
+	my $ordered = poll_until(sub { $here->query("SELECT commit_index > $before FROM mtm.status()") eq 't' });
 	$here->query("SELECT pg_cancel_backend($w->{pid})");
 	kill 'CONT', $applier;
 	$ordered or die "$last does not get into the log\n";
@@ -47,7 +47,7 @@ is(cancel_late('BEGIN', 'INSERT INTO t VALUES (0)', "PREPARE TRANSACTION 'p'", "
 is(cancel_late($WAIT_ALL, 'INSERT INTO t VALUES (4)'), 'I', 'a commit that waits for all nodes');
 is(cancel_late($WAIT_ALL, 'BEGIN', 'INSERT INTO t VALUES (6)', "PREPARE TRANSACTION 'p'", "COMMIT PREPARED 'p'"), 'I',
 	'and such a COMMIT PREPARED');
-is(cancel_late('DO $$ BEGIN INSERT INTO t VALUES (5); COMMIT; PERFORM pg_sleep(60); END $$'), '57014 I',
+is(cancel_late('DO $$ BEGIN INSERT INTO t VALUES (5); COMMIT; PERFORM pg_sleep(3600); END $$'), '57014 I',
 	'a procedure that goes on after its COMMIT is cancelled');
 $c->everywhere_is('SELECT array_agg(id ORDER BY id) FROM t', '{1,2,3,4,5,6}', 'all of them have happened');
 

@@ -14,7 +14,7 @@ my $c = MtmCluster->new(cluster => 'relaxed', set => [ 'autovacuum=off', 'multim
 $c->query(3, "ALTER SYSTEM SET multimaster.certification_memory = '64MB'");
 $c->stop(3);
 $c->start(3);
-$c->wait_online(60);
+$c->wait_online;
 $c->set_leader(2);
 $c->query(1, 'CREATE TABLE job (id int PRIMARY KEY); CREATE TABLE step (job int REFERENCES job); CREATE TABLE idle (n int);
 	INSERT INTO job SELECT generate_series(1, 4)');
@@ -50,7 +50,7 @@ $c->query(1, "INSERT INTO job SELECT $_ * 10000 + generate_series(1, 5000)") for
 $short->send('INSERT INTO job VALUES (5)');
 ok($short->is_busy(2), 'a commit on a node that lags by more than the window waits');
 kill 'CONT', $applier;
-is($short->received_state(60), '', 'and succeeds when the node has caught up');
+is($short->received_state, '', 'and succeeds when the node has caught up');
 $short->close;
 $c->everywhere_is('SELECT count(*) FROM job WHERE id = 5', 1, 'with its row');
 $c->everywhere_is('SELECT aborts_too_old FROM mtm.stat_node', 0, 'none has failed because of its age');

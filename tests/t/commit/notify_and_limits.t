@@ -33,7 +33,7 @@ sub all_heard
 	for my $node ($c->nodes)
 	{
 		my @heard;
-		poll_until(20, sub { push @heard, heard($listeners[ $node - 1 ]); return @heard >= $n });
+		poll_until(sub { push @heard, heard($listeners[ $node - 1 ]); return @heard >= $n });
 		push @heard, heard($listeners[ $node - 1 ]);
 		is("@heard", $expected, "$name: node $node");
 	}
@@ -104,7 +104,7 @@ like(($c->try(1, "CREATE ROLE low; SET ROLE low; SET multimaster.max_transaction
 	{
 		my $other = $c->session($node);
 		$other->send("INSERT INTO small (node) VALUES ($node)");
-		ok(!$other->is_busy(30) && $other->received_state eq '', "node $node commits meanwhile");
+		ok(!$other->is_busy($TIMEOUT) && $other->received_state eq '', "node $node commits meanwhile");
 	}
 	ok($s->is_busy, 'while the large transaction is still open');
 	$gate->query('SELECT pg_advisory_unlock(1)');

@@ -92,7 +92,7 @@ sub all_follow
 {
 	my ($node, $what) = @_;
 	my $index = $s{$node}->query('SELECT mtm.last_commit()') || 0;
-	$s{$_}->query("SELECT mtm.wait_for($index, '30 s')") eq 't' or die "node $_ has stopped at: $what\n" for $c->nodes;
+	$s{$_}->query("SELECT mtm.wait_for($index, '$TIMEOUT s')") eq 't' or die "node $_ has stopped at: $what\n" for $c->nodes;
 	return;
 }
 

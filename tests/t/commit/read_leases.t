@@ -52,7 +52,7 @@ my $open = client(3, @LEASED, 'BEGIN');
 # Stops the consensus worker of node 3 when that node has a lease
 sub hang
 {
-	return poll_until(60, sub {
+	return poll_until(sub {
 		kill 'STOP', $worker;
 		return 1 if $holder->query($READ) =~ /^\d I$/;
 		kill 'CONT', $worker;
@@ -66,7 +66,7 @@ sub is_held_back
 {
 	my ($w, $sql, $name) = @_;
 	$w->put('Q', "$sql\0") if defined $sql;
-	poll_until(30, sub {
+	poll_until(sub {
 		has_output($w) || $watcher{ $w->{node} }->query("SELECT wait_event_type FROM pg_stat_activity WHERE pid = $w->{pid}") eq 'Extension'
 	}) or die "$name: neither answers nor waits\n";
 	# lets a wait for the leader or the applier end
@@ -92,7 +92,7 @@ is($open->query($READ), '0 T', 'nor in a transaction');
 is(client(3, @LEASED, 'SET multimaster.read_lease = 0')->query($READ), '57P03 I', 'a session without a lease still asks');
 
 is_held_back($writer, 'UPDATE t SET v = 1; DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (3, 1)', 'COMMIT');
-poll_until(30, sub { $watcher{2}->query($READ) eq '1' }) or die "the commit does not reach node 2\n";
+poll_until(sub { $watcher{2}->query($READ) eq '1' }) or die "the commit does not reach node 2\n";
 is($bystander->query('TABLE quiet'), '7 I', 'another table can be read');
 in_time(has_output($writer) ? 1 : 0, '==', 0, 'before the commit returns');
 is_held_back($_->[3], $_->[1], $_->[0]) for @reads;
@@ -101,7 +101,7 @@ is($writer->answer, 'I', 'the commit returns although the node still hangs');
 is($holder->query($READ), '57P03 I', 'and then that node does not show the old value');
 is($_->[3]->answer, $_->[2], "$_->[0] is answered") for @reads;
 kill 'CONT', $worker;
-ok(poll_until(60, sub { $holder->query($READ) eq '1 I' }), 'the node recovers');
+ok(poll_until(sub { $holder->query($READ) eq '1 I' }), 'the node recovers');
 is($open->query('RESET multimaster.read_timeout') . $open->query('INSERT INTO quiet VALUES (0); COMMIT'), 'T40001 I',
 	'a transaction that has read under the revoked lease cannot write');
 
@@ -114,7 +114,7 @@ for my $case (
 	my ($name, $change, $read, $value) = @$case;
 	hang() or die "node 3 gets no lease\n";
 	$writer->put('Q', "$change\0");
-	poll_until(30, sub { $watcher{2}->query($read) eq $value }) or die "the commit does not reach node 2\n";
+	poll_until(sub { $watcher{2}->query($read) eq $value }) or die "the commit does not reach node 2\n";
 	is_held_back($bystander, $read, $name);
 	kill 'CONT', $worker;
 	is($bystander->answer, "$value I", "$name is shown afterwards");
@@ -123,7 +123,7 @@ for my $case (
 
 # --- change data capture ---
 
-$c->wait_online(60);
+$c->wait_online;
 $c->query(2, "SELECT pg_create_logical_replication_slot('events', 'test_decoding')");
 my $consumer = MtmConsumer->new($c, 2);
 is($consumer->start('events'), '', 'a consumer streams');
@@ -138,13 +138,13 @@ $c->query(2, $_) for "SELECT pg_drop_replication_slot('events')", 'DELETE FROM t
 
 # --- other signs that a transaction has ended ---
 
-$c->wait_online(60);
+$c->wait_online;
 my @observers = map { client(1, @STRONG, 'SET multimaster.advisory_locks = cluster', 'BEGIN') } 1 .. 4;
 my $locker = shift @observers;
 my ($xid) = $locker->query('UPDATE t SET v = 1; SELECT pg_current_xact_id(), pg_advisory_xact_lock(5)') =~ /^(\d+) T$/ or die;
 hang() or die "node 3 gets no lease\n";
 $locker->put('Q', "COMMIT\0");
-poll_until(30, sub { $watcher{1}->query("SELECT pg_xact_status('$xid')") eq 'committed' }) or die "the transaction does not commit\n";
+poll_until(sub { $watcher{1}->query("SELECT pg_xact_status('$xid')") eq 'committed' }) or die "the transaction does not commit\n";
 is_held_back($observers[0], 'SELECT true FROM pg_advisory_xact_lock(5)', 'the next holder of an advisory lock');
 is_held_back($observers[1], "SELECT pg_xact_status('$xid') = 'committed'", "the transaction's status");
 is_held_back($observers[2], "SELECT pg_visible_in_snapshot('$xid', pg_current_snapshot())", 'a snapshot');
@@ -162,7 +162,7 @@ $writer->answer;
 
 # --- another database, with a table of the same name ---
 
-$c->wait_online(60);
+$c->wait_online;
 $c->query(1, $_) for 'CREATE ROLE app', 'CREATE DATABASE other OWNER app';
 my $other = $c->in_database($database = 'other');
 $other->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0)');
@@ -170,7 +170,7 @@ $c->sync;
 ($holder, $writer, my $reader) = (client(3, @LEASED), client(1), client(2, @STRONG));
 ok(hang(), 'the lease serves another database');
 is_held_back($writer, 'UPDATE t SET v = 5', 'a commit there');
-poll_until(30, sub { $other->query(2, $READ) eq '5' }) or die "the commit does not reach node 2\n";
+poll_until(sub { $other->query(2, $READ) eq '5' }) or die "the commit does not reach node 2\n";
 is_held_back($reader, $READ, 'a query there');
 is($bystander->query($READ), '2 I', "the home's table can be read");
 in_time(has_output($writer) ? 1 : 0, '==', 0, 'before the commit returns');
@@ -179,7 +179,7 @@ is($writer->answer . $reader->answer, 'I5 I', 'both are answered afterwards');
 
 # --- the level ---
 
-$c->wait_online(60);
+$c->wait_online;
 my $SHOW = "SELECT mtm.consistency() || ' ' || current_setting('multimaster.read_lease')";
 for ([ 'strict-leased', 'strict 100ms' ], [ 'strict', 'strict 0' ])
 {

@@ -48,7 +48,7 @@ sub while_behind
 	kill 'STOP', $applier;
 	my $v = change();
 	$send->();
-	my $settled = poll_until(30, sub {
+	my $settled = poll_until(sub {
 		IO::Select->new($w->{socket})->can_read(0)
 			|| $here->query("SELECT wait_event_type FROM pg_stat_activity WHERE pid = $w->{pid}") eq 'Extension' });
 	kill 'CONT', $applier;

@@ -153,7 +153,7 @@ $c->everywhere_is('SELECT sum(v) FROM t WHERE id IN (10, 11)', '3', 'its locks a
 	is($s->state('COMMIT'), '40001', 'who holds what it has changed is aborted');
 	$c->sync;
 	$waiter->send('UPDATE t SET v = v + 10 WHERE id = 20 RETURNING v');
-	ok(poll_until(20, sub { $c->query(3, "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE 'UPDATE%'") eq '1' }),
+	ok(poll_until(sub { $c->query(3, "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE 'UPDATE%'") eq '1' }),
 		'who comes later waits');
 	$c->query(1, "COMMIT PREPARED 'wins'");
 	my ($rows, $error) = $waiter->receive;
@@ -189,7 +189,7 @@ sub race
 	my @s = map { $c->session($_) } $first, $second;
 	$s[0]->send($first_sql);
 	$s[1]->send($second_sql);
-	my @states = map { $_->received_state(60) } @s;
+	my @states = map { $_->received_state } @s;
 	$_->close for @s;
 	return @states;
 }
@@ -224,10 +224,10 @@ for my $case ([ 'standby', 'SET synchronous_commit = on' ], [ 'node', "SET multi
 	{
 		$c->query(1, "ALTER SYSTEM SET synchronous_standby_names = 'nobody'");
 		$c->query(1, 'SELECT pg_reload_conf()');
-		ok(poll_until(20, sub { $s->query('SHOW synchronous_standby_names') eq 'nobody' }), 'a standby that is not there');
+		ok(poll_until(sub { $s->query('SHOW synchronous_standby_names') eq 'nobody' }), 'a standby that is not there');
 		# the checkpointer tells all others of the setting
 		$probe->query('SET synchronous_commit = on');
-		ok(poll_until(20, sub {
+		ok(poll_until(sub {
 			$probe->send(q{SELECT pg_logical_emit_message(true, 'probe', '')});
 			return 1 if $probe->is_busy(0.5);
 			$probe->receive;
@@ -239,7 +239,7 @@ for my $case ([ 'standby', 'SET synchronous_commit = on' ], [ 'node', "SET multi
 		kill 'STOP', $applier;
 	}
 	$s->send("PREPARE TRANSACTION 'waits'");
-	ok(poll_until(20, sub { $c->query(1, $PREPARED) =~ /waits/ }), "$what: prepared");
+	ok(poll_until(sub { $c->query(1, $PREPARED) =~ /waits/ }), "$what: prepared");
 	ok($s->is_busy, "$what: its session waits");
 	is($ender->state("ROLLBACK PREPARED 'waits'"), '', "$what: another one can end it meanwhile");
 	ok($s->is_busy, "$what: its session still waits");
@@ -252,8 +252,8 @@ for my $case ([ 'standby', 'SET synchronous_commit = on' ], [ 'node', "SET multi
 	{
 		kill 'CONT', $applier;
 	}
-	is($s->received_state(60), '', "$what: until it is there");
-	$probe->receive(60) if $what eq 'standby';
+	is($s->received_state, '', "$what: until it is there");
+	$probe->receive if $what eq 'standby';
 	prepared_is('none', "$what: rolled back everywhere");
 	$_->close for $s, $ender, $probe;
 }
@@ -280,7 +280,7 @@ for my $case ([ 'standby', 'SET synchronous_commit = on' ], [ 'node', "SET multi
 	$late->query($_) for 'BEGIN', 'UPDATE t SET v = 9 WHERE id = 40';
 	$c->kill($_, 'STOP') for 1, 3;
 	$late->send("PREPARE TRANSACTION 'late'");
-	ok(poll_until(20, sub {
+	ok(poll_until(sub {
 		($c->try_anyway(2, "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'PREPARE%late%' AND pid <> pg_backend_pid() AND wait_event_type = 'Extension'"))[0] eq '1'
 	}), 'a PREPARE waits for the others');
 	for my $n (1 .. 5)
@@ -289,10 +289,10 @@ for my $case ([ 'standby', 'SET synchronous_commit = on' ], [ 'node', "SET multi
 		is($s->state("PREPARE TRANSACTION 'room $n'"), '', "room $n");
 	}
 	$c->kill($_, 'CONT') for 1, 3;
-	my ($rows, $error) = $late->receive(60);
+	my ($rows, $error) = $late->receive;
 	like($error, qr/^08007: transaction "late" is prepared in the cluster although PREPARE TRANSACTION failed on this node/,
 		'a PREPARE that fails when the log has it says so');
-	ok(poll_until(20, sub { $c->query(1, $PREPARED) =~ /^late/ }), 'others have prepared it');
+	ok(poll_until(sub { $c->query(1, $PREPARED) =~ /^late/ }), 'others have prepared it');
 	$s->query("ROLLBACK PREPARED 'room $_'") for 1 .. 5;
 	prepared_is("late $owner mydb", 'and it as well, when there is room');
 	$c->query(2, "COMMIT PREPARED 'late'");
@@ -309,16 +309,16 @@ $c->query(1, 'ALTER SYSTEM SET max_prepared_transactions = 2');
 $c->sync;
 $c->query(1, 'CHECKPOINT');
 $c->kill(1);
-ok(poll_until(60, sub { ($c->try(2, 'SELECT 1'))[1] eq '' && ($c->try(2, 'UPDATE t SET v = 52 WHERE id = 52'))[1] eq '' }), 'the others go on');
+ok(poll_until(sub { ($c->try(2, 'SELECT 1'))[1] eq '' && ($c->try(2, 'UPDATE t SET v = 52 WHERE id = 52'))[1] eq '' }), 'the others go on');
 $c->query(3, "COMMIT PREPARED 'crash 1'");
 prepare(3, 'crash 3', 'UPDATE t SET v = 53 WHERE id = 53');
 $c->start(1);
-ok($c->wait_online(60), 'the node comes back');
+ok($c->wait_online, 'the node comes back');
 prepared_is("crash 2 $owner mydb,crash 3 $owner mydb", 'with what was prepared before and meanwhile');
 fails(1, "SET lock_timeout = '100ms'; UPDATE t SET v = 0 WHERE id = 51", qr/^55P03/, 'its locks are back');
 # what node 1 has room for comes with its status: node 3 has a new one when it tells of what came after the crash
 my $seen = $c->query(3, 'SELECT mtm.applied_index()');
-ok(poll_until(30, sub { $c->query(3, "SELECT applied_index >= $seen FROM mtm.stat_peers WHERE id = 1") eq 't' }),
+ok(poll_until(sub { $c->query(3, "SELECT applied_index >= $seen FROM mtm.stat_peers WHERE id = 1") eq 't' }),
 	'node 3 has heard of the node that came back');
 fails(3, "BEGIN; PREPARE TRANSACTION 'one more'", qr/^53200: maximum number .*currently 2/s, 'the node with the least room counts');
 $c->query(1, 'ALTER SYSTEM RESET max_prepared_transactions');
@@ -327,7 +327,7 @@ $c->everywhere_is('SELECT string_agg(v::text, \',\' ORDER BY id) FROM t WHERE id
 
 $c->kill($_) for $c->nodes;
 $c->start;
-ok($c->wait_online(60), 'after all have crashed');
+ok($c->wait_online, 'after all have crashed');
 prepared_is("crash 3 $owner mydb", 'it is still prepared');
 fails(2, "SET lock_timeout = '100ms'; UPDATE t SET v = 0 WHERE id = 53", qr/^55P03/, 'with its locks');
 $c->query(2, "COMMIT PREPARED 'crash 3'");
@@ -338,14 +338,14 @@ $c->everywhere_is('SELECT v FROM t WHERE id = 53', '53', 'and can be committed')
 prepare(1, 'cut', 'UPDATE t SET v = 60 WHERE id = 60');
 $c->sync;
 $c->kill($_) for 2, 3;
-ok(poll_until(60, sub { $c->status_of(1) eq 'isolated' }), 'a node without a majority');
+ok(poll_until(sub { $c->status_of(1) eq 'isolated' }), 'a node without a majority');
 for my $sql ("COMMIT PREPARED 'cut'", "ROLLBACK PREPARED 'cut'", "BEGIN; PREPARE TRANSACTION 'no'")
 {
 	like(($c->try_anyway(1, $sql))[1], qr/^57P03/, "$sql: refused");
 }
 is(($c->try_anyway(1, $PREPARED))[0], "cut $owner mydb", 'nothing has changed');
 $c->start($_) for 2, 3;
-ok($c->wait_online(60), 'with a majority again');
+ok($c->wait_online, 'with a majority again');
 $c->query(1, "COMMIT PREPARED 'cut'");
 $c->everywhere_is('SELECT v FROM t WHERE id = 60', '60', 'it can be committed');
 

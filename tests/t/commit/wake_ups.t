@@ -6,7 +6,7 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 
 use File::Temp ();
-use MtmCluster qw(poll_until);
+use MtmCluster qw($TIMEOUT poll_until);
 use MtmCommand qw(slurp);
 use Test::More;
 use Time::HiRes qw(sleep);
@@ -25,7 +25,7 @@ sub calls_during
 	my $calls = File::Temp->new;
 	my $strace = fork // die "fork: $!";
 	exec 'strace', '-qq', '-e', "trace=$names", '-o', "$calls", '-p', $pid or die "strace: $!" if $strace == 0;
-	poll_until(60, sub { slurp("/proc/$pid/status") =~ /^TracerPid:\s+$strace$/m }) or die "strace does not attach\n";
+	poll_until(sub { slurp("/proc/$pid/status") =~ /^TracerPid:\s+$strace$/m }) or die "strace does not attach\n";
 	$code->();
 	kill 'TERM', $strace;
 	waitpid $strace, 0;
@@ -46,10 +46,10 @@ ok(scalar(grep { $_ > 0 } @timeouts), 'an idle worker sleeps until its timer: no
 	for my $n (1 .. 3)
 	{
 		$s->query("INSERT INTO counted VALUES ($n)");
-		$observer->query(sprintf "SELECT mtm.wait_for(%d, '60 s')", $s->query('SELECT mtm.applied_index()'));
+		$observer->query(sprintf "SELECT mtm.wait_for(%d, '$TIMEOUT s')", $s->query('SELECT mtm.applied_index()'));
 	}
 	my $told = "SELECT state, pg_stat_get_tuples_inserted('counted'::regclass) FROM pg_stat_activity WHERE pid = $applier";
-	ok(poll_until(30, sub { kill('USR1', $applier) && $observer->query($told) eq 'idle|3' }),
+	ok(poll_until(sub { kill('USR1', $applier) && $observer->query($told) eq 'idle|3' }),
 		'an applier without work gets idle and reports its rows, however often it is woken');
 }
 
@@ -57,7 +57,7 @@ ok(scalar(grep { $_ > 0 } @timeouts), 'an idle worker sleeps until its timer: no
 sub comes_to_ask
 {
 	my ($how) = @_;
-	return poll_until(60, sub { (($c->log(3) =~ /this node asks for the log (.*)/g)[-1] // '') eq $how });
+	return poll_until(sub { (($c->log(3) =~ /this node asks for the log (.*)/g)[-1] // '') eq $how });
 }
 
 my $reader = $c->session(3);
@@ -65,7 +65,7 @@ $s->send('DO $$ BEGIN LOOP INSERT INTO t DEFAULT VALUES; COMMIT; END LOOP; END $
 ok(comes_to_ask('less often'), 'asks for the log less often while others write');
 my $from = length $c->log(3);
 $reader->query('SELECT count(*) FROM t WHERE id = 1');
-ok(poll_until(60, sub { substr($c->log(3), $from) =~ /asks for the log as usual/ }), 'and no longer when it is read');
+ok(poll_until(sub { substr($c->log(3), $from) =~ /asks for the log as usual/ }), 'and no longer when it is read');
 ok(comes_to_ask('less often'), 'but again later');
 $c->query(1, "SELECT pg_terminate_backend($s->{backend})");
 $s->receive;

@@ -23,7 +23,7 @@ sub set_window
 {
 	my ($setting, $size) = @_;
 	$c->query(2, $_) for "ALTER SYSTEM SET multimaster.commit_window = $setting", 'SELECT pg_reload_conf()';
-	return poll_until(30, sub { (sizes())[-1] == $size });
+	return poll_until(sub { (sizes())[-1] == $size });
 }
 
 # How often is a session woken by 30 later commits, while it waits behind an entry that is not applied?
@@ -40,7 +40,7 @@ sub wakeups_in_stall
 	{
 		$writer->query('INSERT INTO t VALUES (1)');
 		my $index = $writer->query('SELECT mtm.applied_index()');
-		poll_until(30, sub { $observer->query("SELECT commit_index >= $index FROM mtm.status()") eq 't' && is_asleep() })
+		poll_until(sub { $observer->query("SELECT commit_index >= $index FROM mtm.status()") eq 't' && is_asleep() })
 		  or timed_out('the session does not go back to sleep');
 	}
 	# it also wakes up once a second by itself

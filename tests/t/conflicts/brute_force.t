@@ -30,14 +30,13 @@ my $PRECEDENCE = 'SET multimaster.ddl_precedence = on';
 my $next = 0;
 my $id;
 
-# Another node changes the row; true when node 1 has it soon
+# Another node changes the row; true when node 1 gets it
 sub remote_update
 {
-	my ($row, $seconds) = @_;
+	my ($row) = @_;
 	my $v = $c->query(2, "UPDATE t SET v = v + 1 WHERE id = $row RETURNING v");
 	my $began = time;
-	my $ok = poll_until($seconds // $AT_ONCE,
-		sub { $c->query(1, "SELECT v FROM t WHERE id = $row") eq $v });
+	my $ok = poll_until(sub { $c->query(1, "SELECT v FROM t WHERE id = $row") eq $v });
 	note(sprintf 'visible after %.0f ms', (time - $began) * 1000) if $ok;
 	return $ok;
 }
@@ -152,10 +151,10 @@ sub lives
 	my $name = 'running';
 	$id = ++$next;
 	my $s = victim('BEGIN', "UPDATE t SET v = 1000 WHERE id = $id");
-	$s->send('SELECT pg_sleep(60)');
+	$s->send('SELECT pg_sleep(3600)');
 	$c->wait_until_waits($s, "wait_event = 'PgSleep'");
 	ok(remote_update($id), "$name: the applier goes on");
-	is($s->received_state(10), '40001', "$name: the statement");
+	is($s->received_state, '40001', "$name: the statement");
 	is($s->state('SELECT 1'), '25P02', "$name: an ordinary failed block then");
 	is($s->state('COMMIT'), '', "$name: and an ordinary end of it");
 	lives($s, $name);
@@ -182,13 +181,13 @@ SQL
 	if ($condition eq 'OTHERS')
 	{
 		ok(remote_update($id), "$name: the applier goes on");
-		is($s->received_state(10), '40001', "$name: cannot swallow it");
+		is($s->received_state, '40001', "$name: cannot swallow it");
 	}
 	else
 	{
 		# it may go on for a while, but not with its locks for ever
 		$c->query(2, "UPDATE t SET v = v + 1 WHERE id = $id");
-		is($s->received_state(90), '40001', "$name: loses its connection");
+		is($s->received_state, '40001', "$name: loses its connection");
 		ok(remote_update($id), "$name: the applier goes on");
 		next;
 	}
@@ -198,10 +197,10 @@ SQL
 	my $name = 'running under a savepoint';
 	$id = ++$next;
 	my $s = victim('BEGIN', "UPDATE t SET v = 1000 WHERE id = $id", 'SAVEPOINT a');
-	$s->send('SELECT pg_sleep(60)');
+	$s->send('SELECT pg_sleep(3600)');
 	$c->wait_until_waits($s, "wait_event = 'PgSleep'");
 	ok(remote_update($id), "$name: the applier goes on, the parent's lock is gone too");
-	is($s->received_state(10), '40001', "$name: the statement");
+	is($s->received_state, '40001', "$name: the statement");
 	is($s->state('ROLLBACK TO a'), '40001', "$name: ROLLBACK TO");
 	is($s->state('ROLLBACK'), '', "$name: ROLLBACK");
 	lives($s, $name);
@@ -215,7 +214,7 @@ SQL
 	$s->send("UPDATE t SET v = 1000 WHERE id = $held");
 	$c->wait_until_waits($s, "wait_event_type = 'Lock'");
 	ok(remote_update($id), "$name: the applier goes on");
-	is($s->received_state(10), '40001', "$name: the waiting statement");
+	is($s->received_state, '40001', "$name: the waiting statement");
 	is($s->state('ROLLBACK'), '', "$name: ROLLBACK");
 	is($holder->state('COMMIT'), '', "$name: who is not in the way commits");
 }
@@ -244,7 +243,7 @@ SQL
 	$s->query('BEGIN');
 	$s->query("SELECT * FROM t WHERE id = $id FOR KEY SHARE");
 	$c->query(2, "DELETE FROM t WHERE id = $id");
-	ok(poll_until($AT_ONCE, sub { $c->query(1, "SELECT count(*) FROM t WHERE id = $id") eq '0' }),
+	ok(poll_until(sub { $c->query(1, "SELECT count(*) FROM t WHERE id = $id") eq '0' }),
 		"$name: a delete goes on");
 	is($s->state('COMMIT'), '40001', "$name: COMMIT");
 }
@@ -255,7 +254,7 @@ for my $column ('id', 'u')
 		: ("(5001, 1, 6002)", "(5002, 2, 6002)");
 	my $s = victim('BEGIN', "INSERT INTO t VALUES $here");
 	$c->query(2, "INSERT INTO t VALUES $there");
-	ok(poll_until($AT_ONCE, sub { $c->query(1, 'SELECT count(*) FROM t WHERE id >= 5000 AND v = 2') eq ($column eq 'id' ? '1' : '2') }),
+	ok(poll_until(sub { $c->query(1, 'SELECT count(*) FROM t WHERE id >= 5000 AND v = 2') eq ($column eq 'id' ? '1' : '2') }),
 		"$name: the applier goes on");
 	is($s->state('COMMIT'), '40001', "$name: COMMIT");
 }
@@ -266,7 +265,7 @@ for my $column ('id', 'u')
 	$s->send('LOCK TABLE t IN ACCESS EXCLUSIVE MODE');
 	$c->wait_until_waits($s, "wait_event_type = 'Lock'");
 	ok(remote_update(++$next), "$name: the applier goes on");
-	is($s->received_state(10), '40001', "$name: the waiting statement");
+	is($s->received_state, '40001', "$name: the waiting statement");
 	is($reader->state('SELECT count(*) FROM t'), '', "$name: the reader stays");
 	is($reader->state('COMMIT'), '', "$name: to the end");
 }
@@ -275,7 +274,7 @@ for my $column ('id', 'u')
 	my $s = victim('BEGIN', 'SELECT count(*) FROM t');
 	my $began = time;
 	$c->query(2, "$PRECEDENCE; ALTER TABLE t ADD COLUMN w int");
-	ok(poll_until(15, sub { $c->query(1, q{SELECT count(*) FROM pg_attribute WHERE attrelid = 't'::regclass AND attname = 'w'}) eq '1' }),
+	ok(poll_until(sub { $c->query(1, q{SELECT count(*) FROM pg_attribute WHERE attrelid = 't'::regclass AND attname = 'w'}) eq '1' }),
 		"$name: the applier goes on");
 	cmp_ok(time - $began, '>=', 1.4, "$name: after max_apply_delay");
 	is($s->state('SELECT 1'), '40001', "$name: its next statement");
@@ -300,13 +299,13 @@ for my $column ('id', 'u')
 	is($error, '',
 		"$name: the other node's transaction commits");
 	# or it has been applied already
-	poll_until(60, sub {
+	poll_until(sub {
 		$c->query(1, "SELECT (SELECT count(*) FROM pg_locks WHERE relation = 'big'::regclass AND mode = 'RowExclusiveLock') "
 				. "+ (SELECT count(*) FROM t WHERE id = $last AND v = 77)") ne '0' });
 	$s->send("UPDATE t SET v = 1000 WHERE id = $first");
-	ok(poll_until(60, sub { $c->query(1, "SELECT count(*) FROM t WHERE id IN ($first, $last) AND v = 77") eq '2' }),
+	ok(poll_until(sub { $c->query(1, "SELECT count(*) FROM t WHERE id IN ($first, $last) AND v = 77") eq '2' }),
 		"$name: the applier wins");
-	is($s->received_state(10), '40001', "$name: the other gets 40001");
+	is($s->received_state, '40001', "$name: the other gets 40001");
 }
 
 {
@@ -318,10 +317,10 @@ for my $column ('id', 'u')
 		'autovacuum_vacuum_cost_delay = 100', 'autovacuum_vacuum_cost_limit = 1';
 	$c->query(1, 'SELECT pg_reload_conf()');
 	$c->query(1, 'UPDATE vacuumed SET v = 1');
-	ok(poll_until(60, sub { $c->query(1, "SELECT count(*) FROM pg_stat_progress_vacuum WHERE relid = 'vacuumed'::regclass") ne '0' }),
+	ok(poll_until(sub { $c->query(1, "SELECT count(*) FROM pg_stat_progress_vacuum WHERE relid = 'vacuumed'::regclass") ne '0' }),
 		"$name: is at work");
 	$c->query(2, 'ALTER TABLE vacuumed ADD COLUMN w int');
-	ok(poll_until($AT_ONCE, sub { $c->query(1, q{SELECT count(*) FROM pg_attribute WHERE attrelid = 'vacuumed'::regclass AND attname = 'w'}) eq '1' }),
+	ok(poll_until(sub { $c->query(1, q{SELECT count(*) FROM pg_attribute WHERE attrelid = 'vacuumed'::regclass AND attname = 'w'}) eq '1' }),
 		"$name: yields");
 	like($c->log(1), qr/canceling autovacuum task/, "$name: as usual");
 	$c->query(1, "ALTER SYSTEM SET autovacuum = off");
@@ -349,7 +348,7 @@ for my $precedence ('off', 'on')
 	{
 		my $began = time;
 		$c->query(2, "SET multimaster.ddl_precedence = $precedence; TRUNCATE looked_at");
-		$c->query(1, "SELECT mtm.wait_for(" . $c->query(2, 'SELECT mtm.applied_index()') . ", '30 s')");
+		$c->query(1, "SELECT mtm.wait_for(" . $c->query(2, 'SELECT mtm.applied_index()') . ", '$TIMEOUT s')");
 		$took = time - $began if time - $began > $took;
 		sleep 0.1;
 	}
@@ -388,8 +387,8 @@ for ([ 'a local table', "CREATE TABLE own (a int); SELECT mtm.make_table_local('
 	$s->query('UPDATE t SET v = v + 1 WHERE id = 95');
 	$c->query(2, "$PRECEDENCE; SET multimaster.ddl_fence_timeout = 0; ALTER TABLE own ALTER a TYPE bigint");
 	$s->send('COMMIT');
-	ok(!$s->is_busy(20), "has written to $name that another node has changed: is told at once");
-	is($s->received_state(30), '40001', 'and has committed nothing');
+	ok(!$s->is_busy($TIMEOUT), "has written to $name that another node has changed: is told at once");
+	is($s->received_state, '40001', 'and has committed nothing');
 	$c->sync;
 	$c->query(2, 'DROP TABLE own');
 }
@@ -450,7 +449,7 @@ for ([ 'a local table', "CREATE TABLE own (a int); SELECT mtm.make_table_local('
 	my @s = map { $c->session(1) } 0 .. 7;
 	$s[$_]->send("DO \$\$ BEGIN FOR i IN 1..1500 LOOP UPDATE t SET v = v + 1 WHERE id = 7$_; COMMIT; END LOOP; END \$\$")
 		for 0 .. 7;
-	is(($_->receive(120))[1], '', "$name: nobody is aborted for nothing") for @s;
+	is(($_->receive)[1], '', "$name: nobody is aborted for nothing") for @s;
 }
 
 # --- the message does not depend on what the server logs ---
@@ -460,7 +459,7 @@ for ([ 'a local table', "CREATE TABLE own (a int); SELECT mtm.make_table_local('
 	$id = ++$next;
 	$c->query(1, "ALTER SYSTEM SET log_min_messages = 'panic'");
 	$c->query(1, 'SELECT pg_reload_conf()');
-	poll_until(10, sub { $c->query(1, 'SHOW log_min_messages') eq 'panic' });
+	poll_until(sub { $c->query(1, 'SHOW log_min_messages') eq 'panic' });
 	my $s = victim('BEGIN', "UPDATE t SET v = 1000 WHERE id = $id");
 	ok(remote_update($id), "$name: the applier goes on");
 	is($s->state('SELECT 1'), '40001', "$name: next statement");

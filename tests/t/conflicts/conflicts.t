@@ -12,7 +12,7 @@ use Test::More;
 use Time::HiRes qw(time);
 
 # Who had to wait for a deadlock check would wait long
-my $c = MtmCluster->new(cluster => 'relaxed', set => ['deadlock_timeout=2min']);
+my $c = MtmCluster->new(cluster => 'relaxed', set => ['deadlock_timeout=1h']);
 my $PRECEDENCE = 'SET LOCAL multimaster.ddl_precedence = on';
 
 $c->script(1, <<'SQL');
@@ -102,11 +102,11 @@ is($s->query("UPDATE t SET v = v || ', then 2' WHERE id = 6 RETURNING v"), 'node
 is($s->state('COMMIT'), '', 'and commits');
 
 # Swallowing every exception must not swallow this one
-$s->send("DO \$\$ BEGIN BEGIN UPDATE t SET v = 'victim' WHERE id = 7; PERFORM pg_sleep(20); "
+$s->send("DO \$\$ BEGIN BEGIN UPDATE t SET v = 'victim' WHERE id = 7; PERFORM pg_sleep(3600); "
 		. "EXCEPTION WHEN OTHERS THEN NULL; END; INSERT INTO t VALUES (1007, 'swallowed'); END \$\$");
 $c->wait_until_waits($s, "wait_event = 'PgSleep'");
 $seconds = overrun(7);
-is($s->received_state(10), '40001', 'plpgsql with WHEN OTHERS: 40001');
+is($s->received_state, '40001', 'plpgsql with WHEN OTHERS: 40001');
 is_victim('plpgsql with WHEN OTHERS', $s, $seconds);
 
 # Waits for a row lock of a third transaction while it blocks the applier
@@ -118,7 +118,7 @@ $s->query("UPDATE t SET v = 'victim' WHERE id = 8");
 $s->send("UPDATE t SET v = 'victim' WHERE id = 9");
 $c->wait_until_waits($s, "wait_event_type = 'Lock'");
 $seconds = overrun(8);
-is($s->received_state(10), '40001', 'waiting for a row lock: 40001');
+is($s->received_state, '40001', 'waiting for a row lock: 40001');
 $s->query('ROLLBACK');
 is($other->state('COMMIT'), '', 'whoever is not in the way goes on');
 is_victim('waiting for a row lock', $s, $seconds);

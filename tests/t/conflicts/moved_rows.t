@@ -27,7 +27,7 @@ sub outcome
 	$writer->('DELETE FROM account; INSERT INTO account VALUES (1, 1, 0)');
 	$gate->query('SELECT pg_advisory_lock(1)');
 	$reader->send($sql);
-	poll_until(60, sub { $gate->query("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted") })
+	poll_until(sub { $gate->query("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted") })
 		or timed_out("waiting for $sql");
 	$writer->($change);
 	$gate->query('SELECT pg_advisory_unlock(1)');

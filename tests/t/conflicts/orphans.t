@@ -40,7 +40,7 @@ for my $case ([ 1, 1 ], [ 2, 3 ])
 	$second->query('BEGIN; SET LOCAL statement_timeout = 0');
 	$second->query("UPDATE account SET balance = balance + 1 WHERE id = 1");
 	$second->send('COMMIT');
-	$leader == $node ? $second->is_busy(30) : $c->wait_until_in_commit($second);
+	$leader == $node ? $second->is_busy($TIMEOUT) : $c->wait_until_in_commit($second);
 	is($second->is_busy, $leader != $node, "$name: " . ($leader == $node ? 'it is judged here' : 'it waits for its verdict'));
 
 	$c->kill($_, 'CONT') for grep { $_ != $node } $c->nodes;
@@ -51,7 +51,7 @@ for my $case ([ 1, 1 ], [ 2, 3 ])
 		"$name: its retry succeeds");
 	$c->everywhere_is('SELECT balance FROM account', $before + 11, "$name: on every node");
 	$_->close for $first, $second;
-	ok($c->wait_online(30), "$name: all online");
+	ok($c->wait_online, "$name: all online");
 }
 
 # Advisory locks and predicate locks last until the outcome is known

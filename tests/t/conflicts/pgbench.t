@@ -72,6 +72,6 @@ for my $run ([ 'TPC-B-like', 'tpcb-like', 'simple', 1 ], [ '-N', 'simple-update'
 		"$name: sums of balances are equal");
 	$c->is_identical($name);
 }
-ok(poll_until(30, sub { !grep { ($c->try_anyway($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all online');
+ok(poll_until(sub { !grep { ($c->try_anyway($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all online');
 
 done_testing();

@@ -164,7 +164,7 @@ for my $case (
 	is($c->query(3, "SELECT v, mtm.transaction_status('$txid') FROM t WHERE id = $id"), '10|committed', 'once, under its id');
 }
 $c->start(2);
-$c->wait_online(60) or die "node 2 is not online\n";
+$c->wait_online or die "node 2 is not online\n";
 $c->set_leader(1);
 
 {

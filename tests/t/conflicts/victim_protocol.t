@@ -41,7 +41,7 @@ sub victim
 sub wait_until
 {
 	my ($query) = @_;
-	poll_until(30, sub { $here->query("SELECT EXISTS ($query)") eq 't' }) or die "never: $query\n";
+	poll_until(sub { $here->query("SELECT EXISTS ($query)") eq 't' }) or die "never: $query\n";
 	return;
 }
 
@@ -84,7 +84,7 @@ sub lose_in_parser
 		my $w = victim(@statements);
 		my $is_active = 'SELECT EXISTS (' . activity($w, q{state = 'active' AND backend_xid IS NOT NULL}) . ')';
 		$send->($w, $sql . $empty_statements);
-		next unless poll_until(5, sub { $here->query($is_active) eq 't' });
+		next unless happens_within(5, sub { $here->query($is_active) eq 't' });
 		kill 'STOP', $w->{pid};
 		my $caught = $here->query($is_active) eq 't';
 		my $deadline = Time::HiRes::time + 1.5;
@@ -92,7 +92,7 @@ sub lose_in_parser
 		kill 'CONT', $w->{pid};
 		next unless $caught;
 		my $is_parsing = 'SELECT EXISTS (' . activity($w, q{state = 'active' AND backend_xid IS NOT NULL AND wait_event IS NULL}) . ')';
-		poll_until($deadline - Time::HiRes::time, sub { $here->query($is_parsing) eq 'f' });
+		happens_within($deadline - Time::HiRes::time, sub { $here->query($is_parsing) eq 'f' });
 		return $w if Time::HiRes::time < $deadline;
 	}
 	die "$sql was never met in the parser\n";
@@ -103,7 +103,7 @@ my %send = (
 	extended => sub { my ($w, $sql) = @_; $w->execute($sql); $w->put('S', '') });
 for my $protocol (sort keys %send)
 {
-	for ([ 'COMMIT', '40001 I' ], [ 'ROLLBACK', 'I' ], [ 'ROLLBACK AND CHAIN', 'T' ], [ 'SELECT pg_sleep(60)', '40001 E' ])
+	for ([ 'COMMIT', '40001 I' ], [ 'ROLLBACK', 'I' ], [ 'ROLLBACK AND CHAIN', 'T' ], [ 'SELECT pg_sleep(3600)', '40001 E' ])
 	{
 		my ($sql, $expected) = @$_;
 		is(lose_in_parser($send{$protocol}, $sql, 'BEGIN')->answer, $expected, "$protocol protocol, just before $sql");

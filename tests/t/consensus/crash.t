@@ -22,7 +22,7 @@ my $COMMITS = 100;
 sub end_load
 {
 	my ($began, $nodes, @loads) = @_;
-	$c->wait_online(60);
+	$c->wait_online;
 	$c->wait_for_commits($COMMITS, @$nodes);
 	my $left = $began + (load_seconds() >= 60 ? 42 : 0) - time;
 	sleep $left if $left > 0;
@@ -35,7 +35,7 @@ sub under_load
 {
 	my ($name, $harm) = @_;
 	my $file = "$dir/history.json";
-	my @options = (seconds => 120, reconnect => undef, settle => 90);
+	my @options = (seconds => 120, reconnect => undef);
 	my $set = $c->start_load('set', isolation => 'rc', @options);
 	my $append = $c->start_load('append', history => $file, @options);
 	my $began = time;
@@ -46,7 +46,7 @@ sub under_load
 	MtmCluster::load_is_fine($set_summary, "$name: no insertion is lost");
 	MtmCluster::load_is_fine($append_summary, "$name: append load");
 	MtmCluster::history_is_fine($file, "$name: history", '--level', 'rr');
-	ok($c->wait_online(60), "$name: all online by themselves")
+	ok($c->wait_online, "$name: all online by themselves")
 		or diag(join ', ', map { "node $_: " . $c->status_of($_) } $c->nodes);
 	$c->is_identical($name);
 	return $set_summary;
@@ -67,10 +67,10 @@ for my $victim ($c->nodes)
 		$c->kill($victim);
 		# more than what was under way
 		$before = $index->() + 30;
-		poll_until(20, sub { ($during = $index->()) > $before });
+		poll_until(sub { ($during = $index->()) > $before });
 		$c->start($victim);
 		my $start = time;
-		$c->wait_online(30, $victim);
+		$c->wait_online($victim);
 		$back = time - $start;
 	});
 	cmp_ok($during, '>', $before, "kill -9 of node $victim: the others go on");
@@ -98,7 +98,7 @@ sub kill_process
 {
 	my ($node, $what, $condition) = @_;
 	my $pid;
-	poll_until(20, sub {
+	poll_until(sub {
 		$pid = eval { $c->query($node, "SELECT pid FROM pg_stat_activity WHERE $condition LIMIT 1") };
 		return $pid;
 	}) or return fail("no $what found to kill");
@@ -108,7 +108,7 @@ sub kill_process
 	ok(kill('KILL', $pid), "kill -9 of a $what (process $pid)");
 
 	# Until the postmaster has noticed, the node still looks online.
-	poll_until(60, sub { $restarts->() > $before }) or timed_out("node $node does not restart");
+	poll_until(sub { $restarts->() > $before }) or timed_out("node $node does not restart");
 	return;
 }
 
@@ -131,12 +131,12 @@ under_load('kill -9 of an applier', sub {
 for my $round (1 .. 4)
 {
 	my $load = $c->start_load('set', nodes => [2], clients_per_node => 6, seconds => 120, reconnect => undef,
-		isolation => 'rc', settle => 90);
+		isolation => 'rc');
 	my $began = time;
 	$c->kill(2);
 	$c->start(2);
 	MtmCluster::load_is_fine(end_load($began, [2], $load), "clients wait at the door of a crashed node, round $round");
-	ok($c->wait_online(60), 'all online by themselves');
+	ok($c->wait_online, 'all online by themselves');
 	$c->is_identical("after clients waited at the door, round $round");
 }
 
@@ -152,7 +152,7 @@ for my $round (1 .. 4)
 	my (undef, $error) = $c->try(2, 'INSERT INTO blind VALUES (2)');
 	chmod $mode, $file;
 	isnt($error, '', 'a node that does not know its place refuses writes');
-	ok($c->wait_online(60), 'and is online when it does');
+	ok($c->wait_online, 'and is online when it does');
 	$c->everywhere_is('SELECT count(*) FROM blind', '0', 'with nothing of its own');
 }
 
@@ -165,7 +165,7 @@ for my $round (1 .. 4)
 		$hung = time;
 		my %before = map { $_ => $commits->($_) } 1, 3;
 		# more than what was under way
-		poll_until(30, sub { time > $hung + 4 && !grep { $commits->($_) < $before{$_} + 20 } 1, 3 });
+		poll_until(sub { time > $hung + 4 && !grep { $commits->($_) < $before{$_} + 20 } 1, 3 });
 		$c->kill(2, 'CONT');
 		$hung = (time - $hung) * 1000;
 	});
@@ -184,7 +184,7 @@ under_load('stop and start of node 3', sub {
 });
 $c->stop;
 $c->start;
-ok($c->wait_online(30), 'all online after an orderly stop of all');
+ok($c->wait_online, 'all online after an orderly stop of all');
 $c->is_identical('after an orderly stop of all');
 $c->query(1, 'CREATE TABLE after_all (a int PRIMARY KEY)');
 $c->query(1, 'INSERT INTO after_all VALUES (1)');

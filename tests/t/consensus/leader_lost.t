@@ -17,7 +17,7 @@ my $c = MtmCluster->new(set => [ 'multimaster.heartbeat_recv_timeout=20s' ]);
 sub leader
 {
 	my $leader;
-	poll_until(60, sub { $leader = eval { $c->query(1, 'SELECT leader_id FROM mtm.status()') } });
+	poll_until(sub { $leader = eval { $c->query(1, 'SELECT leader_id FROM mtm.status()') } });
 	return $leader;
 }
 
@@ -33,14 +33,14 @@ for my $case (
 	my ($what, $harm) = @$case;
 	my $leader = leader();
 	my @others = grep { $_ != $leader } $c->nodes;
-	my $load = $c->start_load('set', seconds => 60, reconnect => undef, isolation => 'rc', settle => 90);
+	my $load = $c->start_load('set', seconds => 60, reconnect => undef, isolation => 'rc');
 
 	$c->wait_for_commits(50);
 	my %logged = map { $_ => length $c->log($_) } @others;
 	$harm->($leader);
 	# more than what was under way
 	my %before = map { $_ => commits($_) } @others;
-	ok(poll_until(40, sub { all { commits($_) > $before{$_} + 20 } @others }), "$what: the others go on");
+	ok(poll_until(sub { all { commits($_) > $before{$_} + 20 } @others }), "$what: the others go on");
 	my ($term, $next) = split /\|/, $c->query($others[0], 'SELECT gen_num, leader_id FROM mtm.status()');
 	my $logs = join '', map { substr $c->log($_), $logged{$_} } @others;
 	like($logs, qr/no leader: the connection to node $leader was lost/, "$what: the reason is logged");
@@ -57,7 +57,7 @@ for my $case (
 		note("node $node stood still for $gap ms");
 		in_time($gap, '<', 7000, "$what: node $node goes on long before the timeout");
 	}
-	ok($c->wait_online(90), "$what: all online again");
+	ok($c->wait_online, "$what: all online again");
 }
 $c->is_identical('after two leaders were lost');
 

@@ -39,7 +39,7 @@ sub all_links_are
 	my ($expected, $name) = @_;
 	for my $node ($c->nodes)
 	{
-		ok(poll_until(30, sub { links($node) eq $expected }), "$name: node $node") or diag(links($node));
+		ok(poll_until(sub { links($node) eq $expected }), "$name: node $node") or diag(links($node));
 	}
 	return;
 }
@@ -48,7 +48,7 @@ sub all_links_are
 sub commits_everywhere
 {
 	my ($name) = @_;
-	$c->wait_online(30);
+	$c->wait_online;
 	for my $node ($c->nodes)
 	{
 		$next++;
@@ -95,14 +95,14 @@ my $sockets = sockets($worker);
 for my $i (1 .. 5)
 {
 	my $ended = ask(1, q{SELECT string_agg(pid::text, ' ') FROM pg_stat_activity WHERE query LIKE 'link of node %' AND pg_terminate_backend(pid)});
-	ok(poll_until(30, sub {
+	ok(poll_until(sub {
 		my $pids = ask(1, q{SELECT string_agg(pid::text, ' ') FROM pg_stat_activity WHERE query LIKE 'link of node %'});
 		my %now = map { $_ => 1 } split ' ', $pids;
 		keys %now == 2 && !grep { $now{$_} } split ' ', $ended }), "links ended $i: new ones come");
 }
 all_links_are('Extension false 2', 'given to the worker as well');
 commits_everywhere('commits after links were ended');
-ok(poll_until(10, sub { sockets($worker) == $sockets }), 'the worker keeps no socket of an ended link')
+ok(poll_until(sub { sockets($worker) == $sockets }), 'the worker keeps no socket of an ended link')
 	or diag(sockets($worker) . " sockets, $sockets before");
 
 # --- timeouts set for everybody are not for links ---
@@ -113,22 +113,22 @@ ok(poll_until(10, sub { sockets($worker) == $sockets }), 'the worker keeps no so
 	my $pids = sub { ask(1, q{SELECT string_agg(pid::text, ' ' ORDER BY pid) FROM pg_stat_activity WHERE query LIKE 'link of node %'}) };
 	$c->query(1, "ALTER SYSTEM SET $_ = '2s'") for @timeouts;
 	$c->query(1, 'SELECT pg_reload_conf()');
-	ok(poll_until(10, sub { ask(1, 'SHOW statement_timeout') eq '2s' }), 'timeouts of 2 s are set');
+	ok(poll_until(sub { ask(1, 'SHOW statement_timeout') eq '2s' }), 'timeouts of 2 s are set');
 	my $before = $pids->();
 	ask(1, q{SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE query LIKE 'link of node %'});
-	ok(poll_until(30, sub { my $now = $pids->(); $now =~ /^\d+ \d+$/ && $now ne $before }), 'links that know them');
+	ok(poll_until(sub { my $now = $pids->(); $now =~ /^\d+ \d+$/ && $now ne $before }), 'links that know them');
 	my $log = length $c->log(1);
 	sleep 3;
 	unlike(substr($c->log(1), $log), qr/due to \S+ timeout/, 'no link ends by a timeout');
 	$c->query(1, "ALTER SYSTEM RESET $_") for @timeouts;
 	$c->query(1, 'SELECT pg_reload_conf()');
-	ok(poll_until(10, sub { ask(1, 'SHOW statement_timeout') eq '0' }), 'and taken back');
+	ok(poll_until(sub { ask(1, 'SHOW statement_timeout') eq '0' }), 'and taken back');
 }
 
 # --- the worker ends: so do the connections that it read ---
 
 kill 'TERM', $worker;
-ok(poll_until(30, sub { my $now = $c->worker_pid(1, 'consensus') // 0; $now != 0 && $now != $worker }), 'the worker starts again');
+ok(poll_until(sub { my $now = $c->worker_pid(1, 'consensus') // 0; $now != 0 && $now != $worker }), 'the worker starts again');
 all_links_are('Extension false 2', 'and reads anew');
 commits_everywhere('commits after the worker ended');
 
@@ -164,7 +164,7 @@ sub is_closed_after
 	print $socket $bytes;
 	$socket->flush;
 	my $ready = IO::Select->new($socket);
-	while ($ready->can_read(20))
+	while ($ready->can_read($TIMEOUT))
 	{
 		return 1 if !sysread $socket, my $rest, 4096;
 	}
@@ -185,7 +185,7 @@ sub frame { my ($version) = @_; return 'd' . pack('N a2 C x C C x18', 4 + 24, 'M
 
 my $drops = sub { join '; ', substr($c->log(1), $log) =~ /dropped (a .* from node 2)/g };
 ok(is_closed_after(join('', map { frame($_) } 200, 200, 1) . 'X' . pack('N', 4)), 'frames that cannot be decoded');
-poll_until(60, sub { $drops->() =~ /malformed/ });
+poll_until(sub { $drops->() =~ /malformed/ });
 is($drops->(), 'a message of version 200 from node 2; a malformed message from node 2', 'are dropped, and a newer version is reported once');
 $c->kill(2, 'CONT');
 all_links_are('Extension false 2', 'the true ones come back');
@@ -204,7 +204,7 @@ for my $node ($c->nodes)
 	$c->query($node, 'ALTER SYSTEM SET ssl = on');
 	$c->query($node, 'SELECT pg_reload_conf()');
 }
-ok(poll_until(10, sub { !grep { $c->query($_, 'SHOW ssl') ne 'on' } $c->nodes }), 'TLS is on');
+ok(poll_until(sub { !grep { $c->query($_, 'SHOW ssl') ne 'on' } $c->nodes }), 'TLS is on');
 ask($_, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE query LIKE 'link of node %'}) for $c->nodes;
 all_links_are('Client true 2', 'an encrypted connection is read by its backend');
 commits_everywhere('commits over TLS');
@@ -214,11 +214,11 @@ commits_everywhere('commits over TLS');
 $c->query(1, 'CREATE DATABASE scratch');
 $c->kill(2, 'STOP');
 {
-	local $ENV{PGOPTIONS} = '-c statement_timeout=20s';
+	local $ENV{PGOPTIONS} = "-c statement_timeout=${TIMEOUT}s";
 	is(($c->try(1, 'DROP DATABASE scratch'))[1], '', 'a node hangs, and on another one a database is dropped');
 }
 $c->kill(2, 'CONT');
-$c->wait_online(30);
+$c->wait_online;
 
 # --- a second attempt of libpq, on a socket of its own: not encrypted after all ---
 

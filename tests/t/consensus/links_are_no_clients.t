@@ -25,7 +25,7 @@ my $open = q{SELECT coalesce(string_agg(virtualtransaction, ' ' ORDER BY virtual
 	FROM pg_locks WHERE locktype = 'virtualxid' AND pid <> pg_backend_pid()};
 my $before = $c->query(1, $open);
 my %before = map { $_ => 1 } split ' ', $before;
-ok(poll_until(20, sub { !grep { $before{$_} } split ' ', $c->query(1, $open) }), 'no process keeps a transaction open');
+ok(poll_until(sub { !grep { $before{$_} } split ' ', $c->query(1, $open) }), 'no process keeps a transaction open');
 is($c->query(1, q{SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE query LIKE 'link of node %'}), '2', 'links are cancelled');
 my $pids = q{SELECT string_agg(pid::text, ' ' ORDER BY pid) FROM pg_stat_activity WHERE query LIKE 'link of node %'};
 my $links = $c->query(1, $pids);
@@ -39,7 +39,7 @@ $c->sync;
 (my $clerk = $c->uri(1)) =~ s/user=\S+/user=clerk/;
 my ($code, $text);
 # As on a stock server, the backend of the previous client counts until it has exited.  The links never go away.
-poll_until(30, sub {
+poll_until(sub {
 	($code, $text) = MtmCluster::run_program(MtmServer::pg_program('psql'), '-XAtc', 'SELECT count(*) FROM t', $clerk);
 	return $text !~ /too many connections/;
 });
@@ -60,14 +60,14 @@ $c->query(1, 'ALTER DATABASE mydb CONNECTION LIMIT -1');
 	sleep 0.5;
 	for my $node (1, 3)
 	{
-		ok(poll_until(30, sub { $c->query($node, 'SELECT connected FROM mtm.nodes() WHERE id = 2') eq 't' }), "node $node tries the second address");
+		ok(poll_until(sub { $c->query($node, 'SELECT connected FROM mtm.nodes() WHERE id = 2') eq 't' }), "node $node tries the second address");
 	}
 	$c->query(1, sprintf q{SELECT mtm.alter_node(2, '%s')}, $c->uri(2));
 }
 
 # --- a smart shutdown of the leader, with a client ---
 
-ok($c->wait_online(30), 'all online');
+ok($c->wait_online, 'all online');
 $c->set_leader(1);
 my $client = $c->session(1);
 $client->query('INSERT INTO t VALUES (1)');
@@ -75,13 +75,13 @@ my $stop = fork // die $!;
 if ($stop == 0)
 {
 	# not the parent's cluster
-	exec $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm", 'sandbox', 'stop', $c->{dir}, 1, '--mode', 'smart', '--timeout', 60, '--quiet';
+	exec $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm", 'sandbox', 'stop', $c->{dir}, 1, '--mode', 'smart', '--timeout', $TIMEOUT, '--quiet';
 }
 my $began = time;
-ok(poll_until(10, sub { http_status($c->http_port(1), '/read-write') == 404 }), 'new clients are told to go elsewhere');
+ok(poll_until(sub { http_status($c->http_port(1), '/read-write') == 404 }), 'new clients are told to go elsewhere');
 in_time(time - $began, '<', 5, 'soon');
-ok(poll_until(30, sub { $c->query(2, 'SELECT coalesce(leader_id, 0) FROM mtm.status()') =~ /[23]/ }), 'another node leads');
-ok(poll_until(30, sub { $c->query(2, 'SELECT service FROM mtm.nodes() WHERE id = 1') eq 'draining' }), 'and knows why');
+ok(poll_until(sub { $c->query(2, 'SELECT coalesce(leader_id, 0) FROM mtm.status()') =~ /[23]/ }), 'another node leads');
+ok(poll_until(sub { $c->query(2, 'SELECT service FROM mtm.nodes() WHERE id = 1') eq 'draining' }), 'and knows why');
 is(waitpid($stop, 1), 0, 'the server waits for its client');
 $client->query("INSERT INTO t VALUES ($_)") for 2 .. 20;
 is($c->query(2, 'SELECT count(*) FROM t'), '20', 'who commits');
@@ -91,7 +91,7 @@ waitpid $stop, 0;
 is($?, 0, 'the last client has gone: the server ends');
 in_time(time - $began, '<', 20, 'without waiting for links');
 $c->start(1);
-ok($c->wait_online(60), 'and comes back');
+ok($c->wait_online, 'and comes back');
 
 # --- a link that ends only after the checkpointer has saved the statistics ---
 
@@ -103,12 +103,12 @@ my $logged = length $c->log(1);
 kill 'STOP', $late_link;
 kill 'INT', $postmaster;
 # From PostgreSQL 18 on, the checkpointer is the last to exit.
-poll_until(60, sub { !kill 0, $checkpointer }) or timed_out('the checkpointer does not exit') if postgres_version() < 18;
+poll_until(sub { !kill 0, $checkpointer }) or timed_out('the checkpointer does not exit') if postgres_version() < 18;
 kill 'CONT', $late_link;
-poll_until(60, sub { !-e $c->data_directory(1) . '/postmaster.pid' }) or timed_out('node 1 does not stop');
+poll_until(sub { !-e $c->data_directory(1) . '/postmaster.pid' }) or timed_out('node 1 does not stop');
 unlike(substr($c->log(1), $logged), qr/abnormal database system shutdown/, 'a late link does not spoil the shutdown');
 $c->start(1);
-ok($c->wait_online(60), 'the node comes back');
+ok($c->wait_online, 'the node comes back');
 
 # --- only reserved slots are left, and the nodes' role is not a superuser ---
 
@@ -119,7 +119,7 @@ $c->query(1, $_) for 'ALTER ROLE linker NOSUPERUSER REPLICATION', 'ALTER SYSTEM 
 $c->stop(1);
 $c->start(1);
 my $linkers = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'linker' AND query LIKE 'link of node %'";
-ok(poll_until(60, sub { ($c->try(1, $linkers))[0] eq '2' }), 'links use the reserved slots');
+ok(poll_until(sub { ($c->try(1, $linkers))[0] eq '2' }), 'links use the reserved slots');
 for my $login ('user=linker', 'user=clerk application_name=multimaster')
 {
 	(undef, $text) = MtmCluster::run_program(MtmServer::pg_program('psql'), '-Xc', 'SELECT', $c->uri(1) . " $login");

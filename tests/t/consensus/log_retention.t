@@ -36,7 +36,7 @@ write_rows() for 1 .. 3;
 $c->sync;
 for my $node ($c->nodes)
 {
-	ok(poll_until(20, sub { log_bytes($node) <= 3 * $segment }), "node $node: log is trimmed")
+	ok(poll_until(sub { log_bytes($node) <= 3 * $segment }), "node $node: log is trimmed")
 		or diag(log_bytes($node));
 }
 cmp_ok($c->query(1, 'SELECT log_first FROM mtm.status()'), '>', 1, 'the oldest entries are gone');
@@ -47,7 +47,7 @@ write_rows();
 cmp_ok($c->query(1, 'SELECT log_first FROM mtm.status()'), '<',
 	$c->query(1, 'SELECT applied_index FROM mtm.stat_peers WHERE id = 3'), 'what node 3 lacks is kept');
 $c->start(3);
-ok($c->wait_online(60), 'node 3 catches up from the log');
+ok($c->wait_online, 'node 3 catches up from the log');
 $c->is_identical('after catching up');
 
 # Away for too long, and it went in the middle of a large transaction.  Node 1 is
@@ -58,18 +58,18 @@ $holder->query('BEGIN');
 $holder->query("INSERT INTO big VALUES (-1000, 'held')");
 my $large = $c->session(3);
 $large->send(q{INSERT INTO big SELECT -g, repeat(md5(g::text), 10) FROM generate_series(1, 20000) g});
-ok(poll_until(60, sub { $c->query(1, q{SELECT count(*) FROM pg_stat_activity
+ok(poll_until(sub { $c->query(1, q{SELECT count(*) FROM pg_stat_activity
 	WHERE backend_type = 'multimaster early applier' AND wait_event_type = 'Lock'}) > 0 }), 'a large transaction is on its way');
 $c->kill(3, 'KILL');
 $holder->query('ROLLBACK');
 write_rows() for 1 .. 5;
 for my $node (1, 2)
 {
-	ok(poll_until(60, sub { log_bytes($node) <= 5 * $segment }), "node $node: log stays bounded")
+	ok(poll_until(sub { log_bytes($node) <= 5 * $segment }), "node $node: log stays bounded")
 		or diag(log_bytes($node));
 }
 $c->start(3);
-ok(poll_until(30, sub { $c->status_of(3) eq 'disabled' }), 'node 3 is disabled');
+ok(poll_until(sub { $c->status_of(3) eq 'disabled' }), 'node 3 is disabled');
 like(($c->try_anyway(3, 'SELECT status_text FROM mtm.status()'))[0], qr/rebuild needed/, 'and says why');
 my (undef, $error) = $c->try_anyway(3, 'INSERT INTO big VALUES (0)');
 like($error, qr/^57P03/, 'it takes no writes');

@@ -18,7 +18,7 @@ my @acknowledged;
 
 $c->query(1, 'CREATE TABLE witness (a int PRIMARY KEY)');
 my $referee = '';
-poll_until(30, sub { ($referee = $c->query('referee', 'SELECT node_id, status, connected FROM referee.status()')) =~ /\{1,2,3\}/ });
+poll_until(sub { ($referee = $c->query('referee', 'SELECT node_id, status, connected FROM referee.status()')) =~ /\{1,2,3\}/ });
 is($referee, '3|online|{1,2,3}', 'the referee is member 3');
 is($c->query(1, 'SELECT string_agg(kind, \' \' ORDER BY id) FROM mtm.nodes()'), 'node node referee',
 	'and the nodes show it');
@@ -37,7 +37,7 @@ sub goes_on
 {
 	my ($node, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return ok(poll_until(40, sub { insert($node) eq '' }), $name) || diag($c->status_of($node));
+	return ok(poll_until(sub { insert($node) eq '' }), $name) || diag($c->status_of($node));
 }
 
 # For some seconds no write succeeds
@@ -56,7 +56,7 @@ sub all_well
 {
 	my ($name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	ok($c->wait_online(60, $c->nodes, 'referee'), "$name: all online")
+	ok($c->wait_online($c->nodes, 'referee'), "$name: all online")
 		or diag(join ', ', map { "$_: " . $c->status_of($_) } $c->nodes, 'referee');
 	$c->everywhere_is('SELECT count(*) FROM witness WHERE a IN (' . join(',', 0, @acknowledged) . ')',
 		scalar(@acknowledged), "$name: all that was acknowledged is there");
@@ -67,7 +67,7 @@ sub all_well
 sub under_load
 {
 	my ($name, $harm) = @_;
-	my $load = $c->start_load('set', seconds => 5, reconnect => undef, isolation => 'rc', settle => 120);
+	my $load = $c->start_load('set', seconds => 5, reconnect => undef, isolation => 'rc');
 	$harm->();
 	MtmCluster::load_is_fine($load->(), "$name: no insertion is lost");
 	all_well($name);
@@ -92,7 +92,7 @@ under_load('double failure', sub {
 		$c->kill($victim);
 		goes_on(3 - $victim, "double failure: node $victim crashes, the other goes on");
 		$c->start($victim);
-		ok($c->wait_online(60, $victim), "double failure: node $victim is back");
+		ok($c->wait_online($victim), "double failure: node $victim is back");
 	}
 });
 
@@ -145,7 +145,7 @@ under_load('winner crash', sub {
 });
 
 # A referee may lead for a moment, never for longer
-ok(poll_until(30, sub { ($c->try(1, 'SELECT leader_id FROM mtm.status()'))[0] =~ /^[12]$/ }), 'a node leads');
+ok(poll_until(sub { ($c->try(1, 'SELECT leader_id FROM mtm.status()'))[0] =~ /^[12]$/ }), 'a node leads');
 
 # --- hangs and links -----------------------------------------------------
 
@@ -169,7 +169,7 @@ sub cut
 	my @pids;
 
 	# a node is online as soon as it has a majority; its other links may come later
-	ok(poll_until(30, sub {
+	ok(poll_until(sub {
 		my @found = map { [ link_pids(@$_) ] } @links;
 		@pids = map { @$_ } @found;
 		return !grep { @$_ != 1 } @found;
@@ -186,7 +186,7 @@ under_load('partition', sub {
 });
 under_load('partition of the nodes', sub {
 	cut('nodes cut off from each other', sub {
-		ok(poll_until(20, sub { insert(1) eq '' || insert(2) eq '' }), 'nodes cut off from each other: one goes on');
+		ok(poll_until(sub { insert(1) eq '' || insert(2) eq '' }), 'nodes cut off from each other: one goes on');
 	}, [ 1, 2 ], [ 2, 1 ]);
 });
 

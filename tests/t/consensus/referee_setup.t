@@ -30,7 +30,7 @@ sub referee_tells
 	my ($sql, $expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $told;
-	poll_until(30, sub { ($told = on_referee($sql)) =~ $expected });
+	poll_until(sub { ($told = on_referee($sql)) =~ $expected });
 	return like($told, $expected, $name);
 }
 
@@ -69,7 +69,7 @@ is(on_referee("SELECT count(*) FROM pg_extension WHERE extname = 'referee'"), '0
 
 # --- added to a cluster that works, with a log of its own ----------------
 
-my $load = $c->start_load('set', seconds => 5, isolation => 'rc', settle => 120);
+my $load = $c->start_load('set', seconds => 5, isolation => 'rc');
 $c->query(2, "SELECT mtm.add_referee('$guarded password=right')");
 MtmCluster::load_is_fine($load->(), 'no write fails while a referee is added');
 is(on_referee('SELECT status FROM referee.status()'), 'online', 'it is online');
@@ -82,16 +82,16 @@ like(($c->try(1, "SELECT mtm.add_node('host=localhost')"))[1], qr/^55000: the cl
 
 # it counts: one node and the referee are a majority
 $c->kill(2);
-ok(poll_until(40, sub { ($c->try(1, 'INSERT INTO t VALUES (2) ON CONFLICT DO NOTHING'))[1] eq '' }),
+ok(poll_until(sub { ($c->try(1, 'INSERT INTO t VALUES (2) ON CONFLICT DO NOTHING'))[1] eq '' }),
 	'node 1 goes on with the referee');
 like(($c->try(1, 'SELECT mtm.drop_referee()'))[1], qr/node 2 is not online/, 'not taken out while it makes the majority');
 $c->start(2);
-ok($c->wait_online(60), 'both online');
+ok($c->wait_online, 'both online');
 
 # --- taken out, and added again ------------------------------------------
 
 $c->query(1, 'SELECT mtm.drop_referee()');
-ok(poll_until(30, sub { $c->query(2, 'SELECT count(*) FROM mtm.nodes()') eq '2' }), 'taken out');
+ok(poll_until(sub { $c->query(2, 'SELECT count(*) FROM mtm.nodes()') eq '2' }), 'taken out');
 referee_tells('SELECT status_text FROM referee.status()', qr/not the referee of any cluster/, 'and it knows');
 $c->query(1, "SELECT mtm.add_referee('" . $referee->uri . "')");
 is($c->query(1, "SELECT count(*) FROM mtm.nodes() WHERE kind = 'referee' AND state = 'online'"), '1', 'added again');
@@ -134,7 +134,7 @@ like(($three->try(3, "SELECT mtm.change_member(3, 'none', '')"))[1],
 	qr/^55000: node 3 is the leader/, 'nor one that has been elected since it was looked at');
 $three->kill(3);
 my ($code, $text);
-ok(poll_until(60, sub { ($code, $text) = $three->mtm('node', 'drop', 3); $code == 0 }), 'a node that is lost') or diag($text);
+ok(poll_until(sub { ($code, $text) = $three->mtm('node', 'drop', 3); $code == 0 }), 'a node that is lost') or diag($text);
 like(join(' ', $three->mtm('node', 'drop', 3)), qr/^6 .*the cluster has no node 3/, 'it is none any more');
 not_dropped(2, qr/^55000: a cluster cannot have less than 2 nodes/, 'not one of two');
 is($three->query(1, 'SELECT array_agg(id ORDER BY id) FROM mtm.nodes()'), '{1,2}', 'two are left');
@@ -144,12 +144,12 @@ on_referee('SELECT referee.node_forget(cluster_id) FROM referee.status()');
 $three->query(1, "SELECT mtm.add_referee('" . $referee->uri . "')");
 is($three->query(1, "SELECT id FROM mtm.nodes() WHERE kind = 'referee'"), '4', 'the referee does not get the number of a node that may come back');
 $three->start(3);
-ok(poll_until(60, sub { $three->log(3) =~ /node 3 is not a member of the cluster/ }), 'which it does, and is told');
+ok(poll_until(sub { $three->log(3) =~ /node 3 is not a member of the cluster/ }), 'which it does, and is told');
 isnt(($three->try(3, 'INSERT INTO t VALUES (2)'))[1], '', 'it takes no writes');
 $three->kill(2);
-ok(poll_until(60, sub { ($three->try(1, 'INSERT INTO t VALUES (3) ON CONFLICT DO NOTHING'))[1] eq '' }), 'one more may fail now');
+ok(poll_until(sub { ($three->try(1, 'INSERT INTO t VALUES (3) ON CONFLICT DO NOTHING'))[1] eq '' }), 'one more may fail now');
 $three->start(2);
-ok($three->wait_online(60, 1, 2), 'and comes back');
+ok($three->wait_online(1, 2), 'and comes back');
 $three->sync(1, 2);
 is($three->query(2, 'SELECT count(*) FROM t'), '2', 'with all rows');
 

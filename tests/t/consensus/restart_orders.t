@@ -35,7 +35,7 @@ for my $round (0 .. $#ORDERS)
 			# a try whose outcome is unknown may have succeeded
 			my $insert = 'INSERT INTO t SELECT g, md5(g::text) FROM generate_series(' . ($expected + 1) . ", $expected + 100) g ON CONFLICT DO NOTHING";
 			my $error;
-			ok(poll_until(40, sub { (undef, $error) = $c->try($order[2], $insert); $error eq '' }),
+			ok(poll_until(sub { (undef, $error) = $c->try($order[2], $insert); $error eq '' }),
 				$i == 0 ? "$name: all serve" : "$name: the other two go on") or diag($error);
 			$expected += 100;
 		}
@@ -54,11 +54,11 @@ for my $round (0 .. $#ORDERS)
 		}
 		if ($i == 1)
 		{
-			ok($c->wait_online(60, @order[ 0, 1 ]), "$name: two are a majority");
+			ok($c->wait_online(@order[ 0, 1 ]), "$name: two are a majority");
 			is($c->query($order[0], 'SELECT count(*) FROM t'), $expected, "$name: with all that was committed");
 		}
 	}
-	ok($c->wait_online(60), "$name: all are online ($how)")
+	ok($c->wait_online, "$name: all are online ($how)")
 		or diag(join "\n", map { join '', $c->try_anyway($_, 'SELECT status, status_text FROM mtm.status()') } $c->nodes);
 	note(sprintf '%s, %s: %.1f s', $name, $how, time - $began);
 	$c->everywhere_is('SELECT count(*), count(DISTINCT v) FROM t', "$expected|$expected", "$name: nothing is lost");
@@ -79,7 +79,7 @@ for my $round (0 .. $#ORDERS)
 		or diag($said);
 	is(scalar(() = $said =~ /ERROR: /g), scalar @refused, 'but VACUUM and ALTER SYSTEM work');
 	$c->start(3);
-	ok($c->wait_online(60), 'all are online afterwards');
+	ok($c->wait_online, 'all are online afterwards');
 }
 
 # Without room for its files a node does not start its part in the cluster, and says so
@@ -88,14 +88,14 @@ for my $round (0 .. $#ORDERS)
 	$c->stop(3);
 	mkdir $blocker or die "$blocker: $!";
 	$c->start(3);
-	ok(poll_until(30, sub { $c->log(3) =~ /could not create file "[^"]*epoch.new"/ }), 'a file cannot be written');
+	ok(poll_until(sub { $c->log(3) =~ /could not create file "[^"]*epoch.new"/ }), 'a file cannot be written');
 	local $SIG{ALRM} = sub { die "no answer\n" };
-	alarm 60;
+	my $left = alarm $TIMEOUT;
 	my $error = eval { ($c->try(3, 'INSERT INTO t VALUES (0)'))[1] } // $@;
-	alarm 0;
+	alarm $left;
 	like($error, qr/57P03|accepts no sessions/, 'the node refuses writes');
 	rmdir $blocker or die "$blocker: $!";
-	ok($c->wait_online(60), 'and is online when there is room');
+	ok($c->wait_online, 'and is online when there is room');
 }
 
 # An old copy of a node in its place has forgotten what it acknowledged: it must
@@ -108,7 +108,7 @@ for my $round (0 .. $#ORDERS)
 	system('sed', '-i', '1i 2000000000 7', "$data/pg_multimaster/epoch") == 0 or die 'sed failed';
 	system('cp', '-a', $data, "$data.copy") == 0 or die 'cp failed';
 	$c->start(3);
-	ok($c->wait_online(60), 'all are online after a copy was made');
+	ok($c->wait_online, 'all are online after a copy was made');
 	$c->stop(3);
 	rename $data, "$data.own" or die $!;
 	rename "$data.copy", $data or die $!;
@@ -120,12 +120,12 @@ for my $round (0 .. $#ORDERS)
 			rename "$data.own", $data or die $!;
 		}
 		$c->start(3);
-		ok(poll_until(60, sub { $c->status_of(3) eq 'disabled' }), "$start leaves") or diag($c->status_of(3));
+		ok(poll_until(sub { $c->status_of(3) eq 'disabled' }), "$start leaves") or diag($c->status_of(3));
 		like(($c->try_anyway(3, 'SELECT status_text FROM mtm.status()'))[0], qr/old copy.*rebuild needed/, 'and says why');
 		like(($c->try_anyway(3, 'INSERT INTO t VALUES (0)'))[1], qr/^57P03/, 'and commits nothing');
 		$c->stop(3);
 	}
-	ok($c->wait_online(60, 1, 2), 'the others serve');
+	ok($c->wait_online(1, 2), 'the others serve');
 }
 
 done_testing;

@@ -34,9 +34,9 @@ is($c->query('referee', "ALTER ROLE postgres SET session_preload_libraries = 'no
 $c->stop;
 $c->start;
 is(elsewhere(1, 'SELECT mtm_is_not_here') =~ /^42703/ ? '' : 'no answer', '', 'the administrator gets in elsewhere');
-ok(poll_until(40, sub { ($c->try(1, 'SELECT 1'))[1] =~ /no_such_library/ }), 'the nodes find each other, while clients are kept out');
-ok(poll_until(40, sub { elsewhere(2, 'ALTER DATABASE mydb RESET ALL') eq '' }), 'it can be taken back');
-ok(poll_until(40, sub { ($c->try(1, 'INSERT INTO t VALUES (2)'))[1] eq '' || $c->query(1, 'SELECT count(*) FROM t') eq '2' }), 'and clients are back');
+ok(poll_until(sub { ($c->try(1, 'SELECT 1'))[1] =~ /no_such_library/ }), 'the nodes find each other, while clients are kept out');
+ok(poll_until(sub { elsewhere(2, 'ALTER DATABASE mydb RESET ALL') eq '' }), 'it can be taken back');
+ok(poll_until(sub { ($c->try(1, 'INSERT INTO t VALUES (2)'))[1] eq '' || $c->query(1, 'SELECT count(*) FROM t') eq '2' }), 'and clients are back');
 $c->everywhere_is("SELECT string_agg(id::text, ' ' ORDER BY id) FROM t", '1 2', 'the same on both nodes');
 {
 	# what a superuser's connection says wins
@@ -75,19 +75,19 @@ start_moved($_) for 1, 'referee';
 like(($c->try_anyway(1, "SELECT mtm.alter_node(3, '$new{1}')"))[1], qr/^(22023|42883|42P01|3F000|08006|08000)/, 'an address that leads to another server is refused');
 announce(1, 'referee');
 announce('referee', 1);
-ok(poll_until(40, sub { ($c->try(1, 'INSERT INTO t VALUES (3)'))[1] eq '' || ($c->try(1, 'SELECT max(id) FROM t'))[0] eq '3' }),
+ok(poll_until(sub { ($c->try(1, 'INSERT INTO t VALUES (3)'))[1] eq '' || ($c->try(1, 'SELECT max(id) FROM t'))[0] eq '3' }),
 	'a node and the referee find each other');
 announce(1, 1);
 start_moved(2);
 announce(2, $_) for 1, 'referee';
 announce(1, 2);
-ok($c->wait_online(60, @members), 'all are a cluster again') or diag(join ', ', map { "$_: " . $c->status_of($_) } @members);
+ok($c->wait_online(@members), 'all are a cluster again') or diag(join ', ', map { "$_: " . $c->status_of($_) } @members);
 for my $node ($c->nodes)
 {
-	ok(poll_until(30, sub {
+	ok(poll_until(sub {
 		($c->query($node, 'SELECT string_agg(substring(conninfo, \'port=(\d+)\'), \' \' ORDER BY id) FROM mtm.nodes()')) eq
 			join ' ', map { $port + $_ } 0 .. 2 }), "node $node: the cluster has the new addresses");
-	ok(poll_until(30, sub { !-e $c->data_directory($node) . '/pg_multimaster/addresses' }), 'and the node none of its own');
+	ok(poll_until(sub { !-e $c->data_directory($node) . '/pg_multimaster/addresses' }), 'and the node none of its own');
 }
 $c->everywhere_is("SELECT string_agg(id::text, ' ' ORDER BY id) FROM t", '1 2 3', 'nothing is lost');
 

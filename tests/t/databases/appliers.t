@@ -45,17 +45,17 @@ $c->query(1, "DROP DATABASE $_ WITH (FORCE)") for @names[ 2 .. $#names ];
 $c->query(3, 'ALTER SYSTEM SET max_worker_processes = 32');
 configure(3, 'multimaster.debug_parallel_apply', 'random');
 $c->stop(3);
-poll_until(60, sub { ($c->try(1, 'NOTIFY leader'))[1] eq '' }) or timed_out('no leader');
+poll_until(sub { ($c->try(1, 'NOTIFY leader'))[1] eq '' }) or timed_out('no leader');
 $_->send('DO $$ BEGIN FOR i IN 1 .. 500 LOOP UPDATE sale SET amount = amount + 1 WHERE id = (SELECT min(id) FROM sale); COMMIT; END LOOP; END $$')
   for @sessions[ 0, 1 ];
 is(join('', map { ($_->receive)[1] } @sessions[ 0, 1 ]), '', 'two databases build up a backlog');
 $c->start(3);
-$c->wait_online(120) or timed_out('node 3 does not catch up');
+$c->wait_online or timed_out('node 3 does not catch up');
 $_->everywhere_is('SELECT sum(amount) FROM sale', 710, 'which the third node applies') for $first, $second;
 
 # The applier does not wait for workers to start, so it may have finished the backlog without them.
 my $sum = 710;
-ok(poll_until(60, sub {
+ok(poll_until(sub {
 	$_->query('UPDATE sale SET amount = amount + 1') for @sessions[ 0, 1 ];
 	$sum += 20;
 	$c->query(3, 'SELECT application_name FROM mtm.apply_workers JOIN pg_stat_activity USING (pid) WHERE commits > 0') =~ /shop/
@@ -98,7 +98,7 @@ becomes($c, 3, 'SELECT status, status_text FROM mtm.status()', qr/^disabled\|.*i
 	'that node stops, and names the database');
 configure(3, geqo_effort => 5);
 becomes($c, 3, 'SELECT outcome FROM mtm.resume_node(retry_only => true)', qr/^[a-z]/, 'it resumes without the cause');
-ok($c->wait_online(60), 'and comes online');
+ok($c->wait_online, 'and comes online');
 $second->everywhere_is('SELECT count(*) FROM sale', 22, 'with the row');
 
 behind_its_back($second, 3, 'UPDATE sale SET amount = 9 WHERE id = -2');

@@ -73,7 +73,7 @@ my ($target) = $said =~ /mtm cluster repair (-d .*)/;
 mtm_is('the suggested repair', 0, qr/Node 3 stays quarantined until all/, qw(cluster repair --yes -d), $target);
 is(psql_ok(odd_uri(2), 'SELECT count(*) FROM t'), 5, 'restores the row');
 mtm_is('the comparison of all', 0, qr/no longer quarantined.*the same in 6 databases/s, @all);
-ok($c->wait_online(60), 'returns the node to service');
+ok($c->wait_online, 'returns the node to service');
 psql_ok($c->uri(1), "DROP DATABASE $odd_sql");
 
 # --- each database has its own mtm.differences ---

@@ -52,7 +52,7 @@ sub like_stock
 		my @pair = ($sessions[ $turn++ % @sessions ], $stock{$role});
 		$_->query("SET SESSION AUTHORIZATION $role") for @pair;
 		$_->send($sql) for @pair;
-		is(($pair[0]->receive(90))[1], ($pair[1]->receive)[1], "$role: $sql");
+		is(($pair[0]->receive)[1], ($pair[1]->receive)[1], "$role: $sql");
 		$_->query('RESET SESSION AUTHORIZATION') for @pair;
 	}
 }
@@ -178,10 +178,10 @@ $migrator->close;
 
 my @runners = map { $c->in_database('postgres')->session($_) } $c->nodes, 1;
 $runners[$_]->send("CREATE DATABASE test$_ TEMPLATE shop") for 0 .. $#runners;
-is(($_->receive(120))[1], '', 'concurrent copies of one template') for @runners;
+is(($_->receive)[1], '', 'concurrent copies of one template') for @runners;
 is($c->in_database("test$_")->query($_, 'SELECT count(*) FROM goods'), 4, "the copy is usable on node $_") for $c->nodes;
 $runners[$_]->send("DROP DATABASE test$_") for 0 .. $#runners;
-is(($_->receive(120))[1], '', 'concurrent drops') for @runners;
+is(($_->receive)[1], '', 'concurrent drops') for @runners;
 
 open my $script, '>', $dump or die "$dump: $!";
 print $script "\\startpipeline\nCREATE DATABASE piped;\nDROP DATABASE piped;\n\\endpipeline\n";

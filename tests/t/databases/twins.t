@@ -34,7 +34,7 @@ sub copy_as
 my ($x, $y) = map { copy_as($_) } 'x', "port=1 y's";
 is($x->query(2, "SELECT 's'::regclass::oid"), $y->query(2, "SELECT 's'::regclass::oid"), 'the copies share their OIDs');
 my ($x1, $x2, $y1, $y2) = map { ($_->session(1), $_->session(2)) } $x, $y;
-$_->query("SET lock_timeout = '30s'") for $x1, $x2, $y1, $y2;
+$_->query("SET lock_timeout = '$TIMEOUT s'") for $x1, $x2, $y1, $y2;
 
 subtest 'sequences' => sub {
 	my (@x, @y);
@@ -88,12 +88,12 @@ subtest 'locks' => sub {
 	$x1->query('BEGIN; LOCK t');
 	$y1->query('BEGIN; LOCK coded');
 	$c->start(3);
-	$c->wait_online(60) or timed_out('node 3 does not return');
+	$c->wait_online or timed_out('node 3 does not return');
 	my $locked = q{SELECT relation::regclass FROM pg_locks JOIN pg_database d ON d.oid = database
 		WHERE datname = current_database() AND mode = 'AccessExclusiveLock'};
-	ok(poll_until(60, sub { $x->query(3, $locked) eq 't' && $y->query(3, $locked) eq 'coded' }), 'a returning node takes the locks of each');
+	ok(poll_until(sub { $x->query(3, $locked) eq 't' && $y->query(3, $locked) eq 'coded' }), 'a returning node takes the locks of each');
 	$_->query('COMMIT') for $x1, $y1;
-	ok(poll_until(60, sub { $x->query(3, $locked) . $y->query(3, $locked) eq '' }), '... and releases them');
+	ok(poll_until(sub { $x->query(3, $locked) . $y->query(3, $locked) eq '' }), '... and releases them');
 };
 
 # The second session commits while the first one's transaction is open
@@ -147,7 +147,7 @@ subtest 'index builds' => sub {
 	$x2->query('ROLLBACK');
 	is($x1->received_state, '', 'that build ends');
 	$_->everywhere_is("SELECT indisvalid FROM pg_index WHERE indexrelid = 'by_v'::regclass", 't', 'the index is valid') for $x, $y;
-	ok(poll_until(60, sub { $c->query(2, "SELECT coalesce(datname, application_name) FROM pg_stat_activity WHERE backend_type = 'multimaster builder'") eq 'mydb' }),
+	ok(poll_until(sub { $c->query(2, "SELECT coalesce(datname, application_name) FROM pg_stat_activity WHERE backend_type = 'multimaster builder'") eq 'mydb' }),
 		'builders do not stay');
 };
 
@@ -159,7 +159,7 @@ subtest 'apply failures' => sub {
 	$y->query(3, 'SELECT mtm.clear_apply_failures()');
 	$c->stop(3);
 	$c->start(3);
-	$c->wait_online(60) or timed_out('node 3 does not return');
+	$c->wait_online or timed_out('node 3 does not return');
 	is($failed->(), '/1/', 'after clearing one, and a restart');
 };
 

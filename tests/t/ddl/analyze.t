@@ -16,7 +16,7 @@ my $STATISTICS = q{SELECT tablename, attname, inherited, n_distinct, md5(histogr
 sub eventually
 {
 	my ($node, $sql) = @_;
-	return poll_until(60, sub { ($c->try($node, $sql))[0] eq 't' }) || timed_out("node $node: $sql");
+	return poll_until(sub { ($c->try($node, $sql))[0] eq 't' }) || timed_out("node $node: $sql");
 }
 
 sub statistics_arrive
@@ -25,7 +25,7 @@ sub statistics_arrive
 	my $expected = $c->query(1, $STATISTICS);
 	for my $node (1, @nodes ? @nodes : (2, 3))
 	{
-		poll_until(60, sub { $c->query($node, $STATISTICS) eq $expected });
+		poll_until(sub { $c->query($node, $STATISTICS) eq $expected });
 		eventually($node, 'SELECT count(*) = 0 FROM mtm.analyze_queue');
 		is($c->query($node, $STATISTICS), $expected, "$name: node $node") if $node != 1;
 	}
@@ -76,7 +76,7 @@ $s->query('SET multimaster.allow_stale_reads = on; SET multimaster.read_consiste
 $c->stop(2);
 is($s->state('ANALYZE alone'), '', 'ANALYZE needs no majority');
 $c->start($_) for 3, 2;
-$c->wait_online(60) or timed_out('the nodes are not online');
+$c->wait_online or timed_out('the nodes are not online');
 $c->sync;
 # It may have begun again before the DELETE arrived.
 $c->query($_, 'VACUUM gated') for 2, 3;

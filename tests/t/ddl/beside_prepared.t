@@ -24,7 +24,7 @@ print $script "BEGIN; INSERT INTO t VALUES (:client); PREPARE TRANSACTION :'clie
 close $script;
 my $loop = q{while [ -d "$0" ] && [ ! -e "$0/stop" ] && "$1" -XAt "$2" -v ON_ERROR_STOP=1 -v client="$3" -f "$0/script"; do :; done > "$0/answers.$3" 2>&1};
 my @clients = map { open(my $client, '-|', 'sh', '-c', $loop, $work, pg_program('psql'), $c->uri(2), $_) or die $!; $client } 1 .. $CLIENTS;
-poll_until(60, sub { $c->query(1, 'SELECT count(DISTINCT client) FROM t') == $CLIENTS }) or timed_out('the clients do not commit');
+poll_until(sub { $c->query(1, 'SELECT count(DISTINCT client) FROM t') == $CLIENTS }) or timed_out('the clients do not commit');
 
 # On one server, each of these would succeed every time.
 for my $case (

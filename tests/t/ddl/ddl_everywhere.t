@@ -41,7 +41,7 @@ sub set_value
 {
 	my ($node, $name, $value) = @_;
 	$c->query($node, $_) for "ALTER SYSTEM SET $name = '$value'", 'SELECT pg_reload_conf()';
-	return poll_until(30, sub { $c->query($node, "SHOW $name") eq $value }) || die "node $node does not take $name = $value";
+	return poll_until(sub { $c->query($node, "SHOW $name") eq $value }) || die "node $node does not take $name = $value";
 }
 
 # As an administrator from another database of the server
@@ -176,7 +176,7 @@ SQL
 	{
 		$one->send("ALTER TABLE one ADD COLUMN c$n int");
 		$two->send("ALTER TABLE two ADD COLUMN c$n int");
-		$states{ $_->received_state(60) }++ for $one, $two;
+		$states{ $_->received_state }++ for $one, $two;
 	}
 	is_deeply(\%states, { '' => 20 }, 'two nodes that change different tables at once do not fail');
 
@@ -190,7 +190,7 @@ SQL
 	is($a->state('ALTER TABLE one ADD COLUMN a int'), '', 'a session changes the table that it has written, and that another one wants to change');
 	in_time(time - $began, '<', 9, 'without waiting for ddl_fence_timeout');
 	is($a->state('COMMIT'), '', 'it commits');
-	is($b->received_state(60), '', 'then the other one can');
+	is($b->received_state, '', 'then the other one can');
 	is($b->state('COMMIT'), '', 'and commits');
 	$c->everywhere_is("SELECT count(*) FROM pg_attribute WHERE attrelid = 'one'::regclass AND attname IN ('a', 'b')", '2', 'both are everywhere');
 }
@@ -209,11 +209,11 @@ END $$;
 SQL
 	my $s = $c->session(1, setup => [ 'SET client_min_messages = notice' ]);
 	$s->send('CREATE EXTENSION mtm_test_slow');
-	ok(poll_until(30, sub { !grep { $c->query($_, "SELECT count(*) $TRIAL AND wait_event = 'PgSleep'") ne '1' } 2, 3 }), 'a statement takes long elsewhere');
+	ok(poll_until(sub { !grep { $c->query($_, "SELECT count(*) $TRIAL AND wait_event = 'PgSleep'") ne '1' } 2, 3 }), 'a statement takes long elsewhere');
 	is($c->session($_)->state("INSERT INTO two (id) VALUES ($_)"), '', "others commit on node $_ meanwhile") for 1 .. 3;
 	ok($s->is_busy(11), 'nothing is committed without an answer');
 	$c->query(1, "SELECT pg_cancel_backend($s->{backend})");
-	is($s->received_state(30), '57014', 'it can be cancelled');
+	is($s->received_state, '57014', 'it can be cancelled');
 	like($s->{answer}, qr/NOTICE: .*waiting for node [23] to execute this transaction/, 'the client was told whom it waits for');
 	my $began = time;
 	is($c->session(2)->state('SELECT count(*) FROM one'), '', 'a reader elsewhere');
@@ -259,14 +259,14 @@ SQL
 {
 	my $s = $c->session(1);
 	$s->send('CREATE EXTENSION mtm_test_slow');
-	ok(poll_until(30, sub { !grep { $c->query($_, "SELECT count(*) $TRIAL AND wait_event = 'PgSleep'") ne '1' } 2, 3 }), 'a statement takes long elsewhere again');
+	ok(poll_until(sub { !grep { $c->query($_, "SELECT count(*) $TRIAL AND wait_event = 'PgSleep'") ne '1' } 2, 3 }), 'a statement takes long elsewhere again');
 	$c->kill(1);
 	my $began = time;
 	is($c->session(2)->state('SELECT count(*) FROM one'), '', 'its node is killed: a reader elsewhere');
 	in_time(time - $began, '<', 20, 'waits until that is noticed, not for the statement');
-	ok(poll_until(60, sub { $c->session(3)->state('CREATE TABLE without_one (id int PRIMARY KEY)') eq '' }), 'the others make a table');
+	ok(poll_until(sub { $c->session(3)->state('CREATE TABLE without_one (id int PRIMARY KEY)') eq '' }), 'the others make a table');
 	$c->start(1);
-	ok($c->wait_online(120), 'the node is back');
+	ok($c->wait_online, 'the node is back');
 	$c->everywhere_is("SELECT to_regclass('without_one'), (SELECT count(*) FROM pg_extension WHERE extname = 'mtm_test_slow')", 'without_one|0', 'and has what it missed');
 }
 
@@ -274,17 +274,17 @@ SQL
 {
 	$c->stop($_) for 3, 2;
 	$c->start(2);
-	$c->wait_online(60, 1, 2) or die "two nodes are not online\n";
+	$c->wait_online(1, 2) or die "two nodes are not online\n";
 	my $s = $c->session(1);
 	$s->send('CREATE TABLE without_three (id int PRIMARY KEY)');
-	ok(!$s->is_busy(30), 'a node has started while another is away: it answers for DDL') or die "DDL hangs\n";
+	ok(!$s->is_busy($TIMEOUT), 'a node has started while another is away: it answers for DDL') or die "DDL hangs\n";
 	is($s->received_state, '', 'which commits');
 	$c->query(2, 'DROP EXTENSION mtm_test_ready');
 	set_value(1, 'log_temp_files', '2MB');
 	like(($c->try(2, 'CREATE EXTENSION mtm_test_ready'))[1],
 		qr/node 1 cannot execute this transaction/, 'and its own DDL is tried by the others');
 	$c->start(3);
-	ok($c->wait_online(120), 'all are online');
+	ok($c->wait_online, 'all are online');
 }
 $c->is_identical('after all');
 

@@ -38,7 +38,7 @@ sub let_in
 {
 	my ($name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return ok(poll_until(60, sub { write_state(2, 't') eq '' && write_state(3, 't') eq '' }), $name);
+	return ok(poll_until(sub { write_state(2, 't') eq '' && write_state(3, 't') eq '' }), $name);
 }
 
 # A transaction on node 1 that changes t, and has not ended
@@ -94,7 +94,7 @@ for my $case (
 	is(write_state(2, 'other'), '40001', "$name: and the second one");
 	$end->($s, $pid);
 	let_in("$name: then they are let in");
-	ok(poll_until(60, sub { write_state(2, 'other') eq '' }), "$name: the second one, too");
+	ok(poll_until(sub { write_state(2, 'other') eq '' }), "$name: the second one, too");
 }
 {
 	my $s = begin_change('ALTER TABLE t ADD COLUMN c int', "PREPARE TRANSACTION 'change'");
@@ -109,7 +109,7 @@ for my $case (
 	is(write_state(2, 'p'), '40001', 'a write through the parent');
 	is(write_state(3, 'p1'), '40001', 'or of the partition');
 	$s->query('ROLLBACK');
-	ok(poll_until(60, sub { write_state(2, 'p1') eq '' }), 'then they are let in');
+	ok(poll_until(sub { write_state(2, 'p1') eq '' }), 'then they are let in');
 }
 
 # F1: no longer than its timeout; then the writes win
@@ -128,11 +128,11 @@ for my $case (
 	my $waiting = ddl_session(2);
 	my $pid = $waiting->query('SELECT pg_backend_pid()');
 	$waiting->send('ALTER TABLE t ADD COLUMN f int');
-	ok(poll_until(60, sub {
+	ok(poll_until(sub {
 		$c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE pid = $pid AND wait_event_type = 'Extension'") == 1 }),
 		'a statement of another node on the same table waits');
 	is($s->state('COMMIT'), '', 'the first one commits');
-	is($waiting->received_state(60), '', 'then so does the second one');
+	is($waiting->received_state, '', 'then so does the second one');
 
 	# F2
 	my @both = map { ddl_session($_) } 1, 2;
@@ -149,10 +149,10 @@ for my $case (
 	# it can be cancelled
 	$s = begin_change('ALTER TABLE t ADD COLUMN i int');
 	$waiting->send('ALTER TABLE t ADD COLUMN j int');
-	ok(poll_until(60, sub {
+	ok(poll_until(sub {
 		$c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE pid = $pid AND wait_event_type = 'Extension'") == 1 }), 'one waits again');
 	$c->query(2, "SELECT pg_cancel_backend($pid)");
-	is($waiting->received_state(60), '57014', 'and is cancelled');
+	is($waiting->received_state, '57014', 'and is cancelled');
 	$s->query('ROLLBACK');
 	let_in('then they are let in');
 }

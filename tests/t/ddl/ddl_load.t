@@ -101,7 +101,7 @@ sub run_ddl
 		{
 			my (undef, $error) = $c->try($node, $sql);
 			last if $error eq '';
-			if ($error !~ /^40(001|P01):/ || time - $started > 120)
+			if ($error !~ /^40(001|P01):/ || time - $started > $TIMEOUT)
 			{
 				print "node $node: $sql: $error\n";
 				$errors++;
@@ -158,7 +158,7 @@ for my $node ($c->nodes)
 	ok($said !~ /aborted|FATAL|PANIC|ERROR/, "pgbench on node $node: no error") or diag(substr $said, 0, 2000);
 }
 ok($c->query(1, 'SELECT count(*) FROM pgbench_history') > 0, 'pgbench did something meanwhile');
-ok(poll_until(30, sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all online');
+ok(poll_until(sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all online');
 $c->sync;
 $c->everywhere_is('SELECT (SELECT sum(abalance) FROM pgbench_accounts) = (SELECT sum(delta) FROM pgbench_history)', 't',
 	'sums of balances are equal');

@@ -90,7 +90,7 @@ my $rows = q{
 sub sync
 {
 	my ($newest) = sort { $b <=> $a } map { $session{$_}->query('SELECT mtm.applied_index()') } @_;
-	$session{$_}->query("SELECT mtm.wait_for($newest, '60 s')") eq 't' or die "node $_ does not apply" for @_;
+	$session{$_}->query("SELECT mtm.wait_for($newest, '$TIMEOUT s')") eq 't' or die "node $_ does not apply" for @_;
 	return;
 }
 
@@ -158,7 +158,7 @@ sub run_with_precedence
 	$second = $two->state($order == 1 ? $write : 'SELECT count(*) FROM third');
 	$first = $one->state($ddl);
 	sync(1);
-	$watch->query('SELECT mtm.wait_for(' . $one->query('SELECT mtm.applied_index()') . q{, '60 s')});
+	$watch->query('SELECT mtm.wait_for(' . $one->query('SELECT mtm.applied_index()') . qq{, '$TIMEOUT s')});
 	$second = $and->($second, $two->state($write)) if $order == 4;
 	$second = $and->($second, $two->state('COMMIT'));
 	return ($first, $second);
@@ -216,7 +216,7 @@ for my $case (@cases)
 				my @answers;
 
 				# an index is visible an instant before the caches of other sessions hear of it
-				push @problems, "$name: nodes differ: @answers" if !poll_until(20, sub {
+				push @problems, "$name: nodes differ: @answers" if !poll_until(sub {
 					@answers = map { join "\n", sort grep { /\S/ } split /\n/, $session{$_}->query("SET search_path = ''; $sql") =~ s/^SET\n//r } $c->nodes;
 					return !grep { $_ ne $answers[0] } @answers;
 				});
@@ -235,5 +235,5 @@ for my $case (@cases)
 	is(join("\n", @problems), '', "$name: " . join(', ', map { (my $o = $_) =~ s/^$/both/; "$o x$outcomes{$_}" } sort keys %outcomes));
 }
 
-ok(poll_until(30, sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
+ok(poll_until(sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
 done_testing();

@@ -46,7 +46,7 @@ sub becomes_pending
 {
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my @nodes = @_;
-	return ok(poll_until(30, sub { !grep { !$c->query($_, 'SELECT count(*) FROM pg_inherits WHERE inhdetachpending') } @nodes }),
+	return ok(poll_until(sub { !grep { !$c->query($_, 'SELECT count(*) FROM pg_inherits WHERE inhdetachpending') } @nodes }),
 		'the partition is pending');
 }
 
@@ -98,7 +98,7 @@ for my $variant ({}, { consistency => 'strict' }, { mode => 'eventual' })
 	$late->query('BEGIN; INSERT INTO t VALUES (10, 0)');
 	is($reader->query('SELECT count(*) FROM t'), 6, 'which still sees the partition');
 	$reader->query('COMMIT');
-	is($ddl->received_state(30), '', 'it waits neither for later users of the table nor for other snapshots');
+	is($ddl->received_state, '', 'it waits neither for later users of the table nor for other snapshots');
 	$stock->query(detach('t', 't1'));
 	as_stock('detached');
 	is($late->state('COMMIT') . $unrelated->state('TABLE other; COMMIT'), '', 'and has aborted none of them');
@@ -115,7 +115,7 @@ for my $variant ({}, { consistency => 'strict' }, { mode => 'eventual' })
 	$ddl->send(finalize('t', 't2'));
 	ok($ddl->is_busy(1), 'FINALIZE waits for other nodes too');
 	$reader->query('COMMIT');
-	is($ddl->received_state(30), '', 'FINALIZE on another node');
+	is($ddl->received_state, '', 'FINALIZE on another node');
 	$stock->query(finalize('t', 't2'));
 	as_stock('finalized');
 
@@ -128,7 +128,7 @@ for my $variant ({}, { consistency => 'strict' }, { mode => 'eventual' })
 	my ($plan, $error) = do { $reader->send('EXPLAIN TABLE t'); $reader->receive };
 	like($error || $plan, qr/^40001|on t6/, 'a reader that was not waited for keeps the partition, or is aborted');
 	$reader->query('ROLLBACK');
-	is($ddl->received_state(30), '', 'FINALIZE in a transaction that has written');
+	is($ddl->received_state, '', 'FINALIZE in a transaction that has written');
 	as_stock('finalized');
 
 	# --- foreign keys, subpartitions, errors ---
@@ -144,7 +144,7 @@ for my $variant ({}, { consistency => 'strict' }, { mode => 'eventual' })
 	$writer->query('BEGIN; INSERT INTO child VALUES (2, 700)');
 	$ddl->send(detach('t', 't7'));
 	$ddl->is_busy(1);
-	my @states = ($writer->state('COMMIT'), $ddl->received_state(30));
+	my @states = ($writer->state('COMMIT'), $ddl->received_state);
 	like("@states", qr/^( 23503| 40001|40001 )$/, 'either a reference from another node commits, or the detach');
 	$stock->query(detach('t', 't7')) if $states[1] eq '';
 
@@ -172,10 +172,10 @@ for my $variant ({}, { consistency => 'strict' }, { mode => 'eventual' })
 
 		$pair->[1]->query('BEGIN; TABLE m');
 		$pair->[0]->send(detach('m', 'm1'));
-		poll_until(30, sub { $pair->[1]->query('SELECT count(*) FROM pg_inherits WHERE inhdetachpending') }) or die;
+		poll_until(sub { $pair->[1]->query('SELECT count(*) FROM pg_inherits WHERE inhdetachpending') }) or die;
 		$pair->[0]->is_busy(0.5);
 		$pair->[1]->query("SELECT pg_cancel_backend($pid); COMMIT");
-		$pair->[0]->received_state(30);
+		$pair->[0]->received_state;
 	}
 	$stock->query('ALTER TABLE m DROP b');
 	is($old[0]->state('ALTER TABLE m DROP b; COMMIT'), '', 'an old transaction drops a column during a detach');
@@ -190,7 +190,7 @@ for my $variant ({}, { consistency => 'strict' }, { mode => 'eventual' })
 	if (!$variant->{mode})
 	{
 		$c->stop(3);
-		ok(poll_until(60, sub { ($c->try(1, 'INSERT INTO t VALUES (401, 0)'))[1] eq '' }), 'node 3 is down');
+		ok(poll_until(sub { ($c->try(1, 'INSERT INTO t VALUES (401, 0)'))[1] eq '' }), 'node 3 is down');
 		$stock->query(detach('t', 't4'));
 		$c->query(1, detach('t', 't4'));
 		$c->start(3);

@@ -219,7 +219,7 @@ for ([ 'psql', 'psql', '-XAtq', '-v', 'ON_ERROR_STOP=1', '-f', $plain, '-d', $c-
 	$c->sync;
 	$c->is_identical('after pg_restore of the whole database');
 }
-ok(poll_until(30, sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all online');
+ok(poll_until(sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all online');
 
 # All of the database, dropped and made anew: what the dump says about the extension is left out
 $c->query(1, 'SET client_min_messages = warning; DROP EVENT TRIGGER regress_log; DROP SCHEMA rental CASCADE');
@@ -286,7 +286,7 @@ $c->everywhere_is(q{SELECT regexp_replace(string_agg(data, '; '), ' cascade| \(n
 		. q{ FROM pg_logical_slot_get_changes('follower', NULL, NULL) WHERE data LIKE 'table shop%'},
 	q{table shop.log: INSERT: what[text]:'a'; table shop.log: TRUNCATE:; table shop.log: INSERT: what[text]:'b'; }
 		. q{table shop.item: UPDATE: id[integer]:1 name[text]:'first'; table shop.sold: DELETE: id[bigint]:2}, 'logical decoding');
-ok(poll_until(30, sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all online');
+ok(poll_until(sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all online');
 unlink $plain, $custom;
 
 # In a dump of many tables, a statement must not look at all the tables that its transaction has created

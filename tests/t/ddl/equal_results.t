@@ -194,13 +194,13 @@ $c->everywhere_is(q{SELECT relname, reloptions IS NULL, relrowsecurity FROM pg_c
 	extension('top', 2, '', "requires = '${x}_base'\n");
 	extension('rate', 1, sprintf($rate, 11));
 	$c->command('sandbox', 'start', $c->{dir}, 3, '--quiet', '--timeout', 1);
-	ok(poll_until(60, sub { $c->status_of(3) eq 'disabled' }), 'a node that gets another result stops');
+	ok(poll_until(sub { $c->status_of(3) eq 'disabled' }), 'a node that gets another result stops');
 	like(($c->try_anyway(3, 'SELECT status_text FROM mtm.status()'))[0], qr/different result for function public.rate\(\).*SELECT 10.*SELECT 11/s,
 		'and says what differed');
 	$c->query($_, 'INSERT INTO job VALUES (rate())') for 1, 2;
 	extension('rate', 1, sprintf($rate, 10));
 	$c->try_anyway(3, 'SELECT mtm.resume_node()');
-	$c->wait_online(60) or die 'node 3 does not resume';
+	$c->wait_online or die 'node 3 does not resume';
 	$c->everywhere_is('SELECT count(*) FROM job WHERE r = rate()', 2, 'the others went on, and it resumes with the right files');
 	$c->everywhere_is("SELECT array_agg(extversion) FROM pg_extension WHERE extname IN ('${x}_base', '${x}_top')", '{1,1}',
 		'it installs the versions that the origin chose');

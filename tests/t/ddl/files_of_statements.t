@@ -19,17 +19,17 @@ my @pids = split /\n/, $c->query(2, "SELECT pid FROM pg_stat_activity WHERE back
 my $strace = fork // die "fork: $!";
 if ($strace == 0)
 {
-	exec 'strace', '-qq', '-o', '/dev/null', '-e', 'trace=truncate', '-e', 'inject=truncate:delay_enter=100s', map { ('-p', $_) } @pids;
+	exec 'strace', '-qq', '-o', '/dev/null', '-e', 'trace=truncate', '-e', 'inject=truncate:delay_enter=3600s', map { ('-p', $_) } @pids;
 	die "strace: $!";
 }
-poll_until(20, sub { !grep { slurp("/proc/$_/status") !~ /^TracerPid:\s+$strace$/m } @pids }) or die 'strace does not attach';
+poll_until(sub { !grep { slurp("/proc/$_/status") !~ /^TracerPid:\s+$strace$/m } @pids }) or die 'strace does not attach';
 
 $c->query(1, $_) for 'ALTER TABLE t ALTER a TYPE bigint', 'INSERT INTO other VALUES (1)';
-ok(poll_until(15, sub { ($c->try(2, 'TABLE other'))[0] eq '1' }), 'what follows a rewrite is applied');
+ok(poll_until(sub { ($c->try(2, 'TABLE other'))[0] eq '1' }), 'what follows a rewrite is applied');
 ok(-s $file, 'while the old file is still there');
 kill 'KILL', $strace;
 waitpid $strace, 0;
-ok(poll_until(20, sub { !-s $file }), 'which goes later');
+ok(poll_until(sub { !-s $file }), 'which goes later');
 $c->query(1, 'DROP TABLE t');
 $c->is_identical('all nodes');
 

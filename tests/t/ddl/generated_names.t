@@ -33,7 +33,7 @@ sub collide
 		my $session = $others[$i];
 		$session->query("SET search_path = $schema");
 		$session->send($later[$i]);
-		poll_until(60, sub {
+		poll_until(sub {
 			!$session->is_busy(0.01) || $c->query($session->{node}, "SELECT wait_event_type FROM pg_stat_activity WHERE pid = $session->{backend}") eq 'Lock';
 		}) or timed_out("neither ends nor waits: $later[$i]");
 	}

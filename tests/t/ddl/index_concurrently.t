@@ -45,7 +45,7 @@ sub close_gate
 sub is_building
 {
 	my ($node) = @_;
-	return poll_until(30, sub {
+	return poll_until(sub {
 		$c->query($node, q{SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted}) > 0
 	});
 }
@@ -71,9 +71,9 @@ $c->everywhere_is($complete, 't', 'complete on all nodes');
 $gate->query('SELECT pg_advisory_lock(63)');
 $s->send('CREATE UNIQUE INDEX CONCURRENTLY i_unique ON t (v) WHERE gate(id) > 0');
 ok(is_building(3), 'node 3 builds the unique index');
-ok(poll_until(30, sub { $c->query(2, q{SELECT state FROM mtm.builds WHERE name = 'i_unique'}) eq 'built' }),
+ok(poll_until(sub { $c->query(2, q{SELECT state FROM mtm.builds WHERE name = 'i_unique'}) eq 'built' }),
 	'node 2 has built it');
-ok(poll_until(30, sub { $c->query(3, q{SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT mtm.build_state(%'}) > 0 }),
+ok(poll_until(sub { $c->query(3, q{SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT mtm.build_state(%'}) > 0 }),
 	'so has node 1: it asks node 3');
 like(($c->try(2, "INSERT INTO t VALUES (2000, 'v100')"))[1], qr/^23505/, 'node 2 refuses duplicates');
 $c->query(3, "INSERT INTO t VALUES (2000, 'v100')");
@@ -131,7 +131,7 @@ $s->query('CREATE TABLE i_two ()');
 $c->everywhere_is("SELECT relkind FROM pg_class WHERE relname = 'i_two'", 'r', 'the name is free on all nodes');
 is($reader->state('SELECT count(*) FROM t'), '', 'a reader is not cancelled');
 $reader->query('COMMIT');
-ok(poll_until(30, sub { $c->query(3, q{SELECT count(*) FROM pg_class WHERE relname LIKE 'mtm\_dropped%'}) eq '0' }),
+ok(poll_until(sub { $c->query(3, q{SELECT count(*) FROM pg_class WHERE relname LIKE 'mtm\_dropped%'}) eq '0' }),
 	'then its file is removed');
 
 # --- a node that stops in the middle builds it when it is back
@@ -145,7 +145,7 @@ is(($s->receive)[1], '', 'the others do not wait for a node that is gone');
 is($c->query(1, $valid), 'i_gate true, i_one true, i_unique true', 'it is valid');
 $c->query(1, "INSERT INTO t VALUES (4000, 'while node 3 is down')");
 $c->start(3);
-ok($c->wait_online(60), 'node 3 is back');
+ok($c->wait_online, 'node 3 is back');
 $c->everywhere_is($valid, 'i_gate true, i_one true, i_unique true', 'the index is valid on it, too');
 $c->everywhere_is($complete, 't', 'and complete');
 
@@ -158,7 +158,7 @@ $c->kill(3);
 $c->query(1, 'UPDATE t SET id = id + 10000 WHERE id > 400');
 is(($s->receive)[1], '', 'it is not waited for');
 $c->start(3);
-ok($c->wait_online(60), 'node 3 is online');
+ok($c->wait_online, 'node 3 is online');
 $c->everywhere_is($valid, 'i_gate true, i_one true, i_unique true, i_unique2 true', 'valid on all nodes');
 
 # --- DROP TABLE in the middle
@@ -169,7 +169,7 @@ ok(is_building(3), 'node 3 builds an index');
 $c->sync;
 $c->query(2, 'SET multimaster.ddl_precedence = on; DROP TABLE t');
 like(($s->receive)[1], qr/40001|40P01|does not exist/, 'the table is dropped on another node: an error');
-ok($c->wait_online(60), 'all nodes are online');
+ok($c->wait_online, 'all nodes are online');
 $c->everywhere_is(q{SELECT to_regclass('t') IS NULL}, 't', 'the table is gone everywhere');
 $gate->query('SELECT pg_advisory_unlock(63)');
 
@@ -189,7 +189,7 @@ $s->query('CREATE INDEX CONCURRENTLY i_loaded ON loaded (n)');
 is(($_->receive)[1], '', 'no writer is disturbed') for @writers;
 $c->everywhere_is(q{SET LOCAL enable_seqscan = off; SELECT count(*) = 3000 FROM loaded WHERE n > 0}, 't', 'the index is complete');
 $c->end_absence;
-ok(poll_until(30, sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
+ok(poll_until(sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
 $c->is_identical('after all that');
 
 done_testing();

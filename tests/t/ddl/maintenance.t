@@ -43,7 +43,7 @@ sub close_gate
 sub is_at_work
 {
 	my ($node) = @_;
-	return poll_until(30, sub {
+	return poll_until(sub {
 		$c->query($node, q{SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'}) > 0
 	});
 }
@@ -115,10 +115,10 @@ $holder->query('BEGIN');
 $holder->query("INSERT INTO t VALUES (30002, 'open')");
 my $on_two = $c->session(2);
 $on_two->send('VACUUM FULL t');
-ok(poll_until(30, sub { $c->query(2, q{SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'AccessExclusiveLock' AND NOT granted}) > 0 }),
+ok(poll_until(sub { $c->query(2, q{SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'AccessExclusiveLock' AND NOT granted}) > 0 }),
 	'node 2 waits for a transaction that has written to the table');
 $c->query(1, "INSERT INTO t VALUES (30001, 'meanwhile')");
-$c->query(2, "SELECT mtm.wait_for(" . $c->query(1, 'SELECT mtm.applied_index()') . ", '20 s')");
+$c->query(2, "SELECT mtm.wait_for(" . $c->query(1, 'SELECT mtm.applied_index()') . ", '$TIMEOUT s')");
 is($holder->state('SELECT count(*) FROM t WHERE id = 30001'), '', 'the applier passes by');
 is($holder->state('COMMIT'), '', 'the transaction commits');
 is(($on_two->receive)[1], '', 'then VACUUM FULL goes on');
@@ -139,7 +139,7 @@ ok(is_at_work(2), 'node 2 is at work, out of service');
 is($s->state("INSERT INTO t VALUES (30004, 'meanwhile')"), '', 'the table is written on node 1');
 $gate->query('SELECT pg_advisory_unlock(65)');
 is($on_two->received_state, '', 'node 2 is done');
-ok($c->wait_online(60), 'and catches up');
+ok($c->wait_online, 'and catches up');
 
 # --- which index CLUSTER uses is the same everywhere
 
@@ -234,7 +234,7 @@ $s->send('VACUUM FULL t');
 ok(is_at_work(2), 'node 2 is at work');
 $c->query(1, q{SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query = E'VACUUM FULL t\n;'});
 like(($s->receive)[1], qr/^57014/, 'the statement is cancelled');
-ok(poll_until(30, sub { $c->query(2, q{SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'AccessExclusiveLock'}) eq '0' }),
+ok(poll_until(sub { $c->query(2, q{SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass AND mode = 'AccessExclusiveLock'}) eq '0' }),
 	'so is the work on node 2');
 like($c->query(2, q{SELECT error FROM mtm.builds WHERE state = 'failed' ORDER BY queued_at DESC LIMIT 1}), qr/cancel/, 'mtm.builds of node 2 says so');
 $gate->query('SELECT pg_advisory_unlock(65)');
@@ -246,7 +246,7 @@ my $victim = $c->session(1);
 $victim->send('VACUUM FULL t');
 ok(is_at_work(2), 'node 2 is at work');
 $c->query(1, "SELECT pg_terminate_backend($victim->{backend})");
-is(($c->try(3, "SET statement_timeout = '30s'; DELETE FROM t WHERE id = -1"))[1], '', 'terminating the session frees the table');
+is(($c->try(3, "SET statement_timeout = '$TIMEOUT s'; DELETE FROM t WHERE id = -1"))[1], '', 'terminating the session frees the table');
 $gate->query('SELECT pg_advisory_unlock(65)');
 
 # --- one at a time
@@ -259,7 +259,7 @@ ok(is_at_work(1), 'node 1 is at work');
 # The builder looks after its start who has ended without saying so
 $c->query(1, q{SET LOCAL allow_system_table_mods = on; INSERT INTO mtm.builds (id, what, name, state, pid) VALUES (64, 'statement', 'of a session that died', 'session', 0)});
 $c->query(1, q{SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE backend_type = 'multimaster builder'});
-ok(poll_until(30, sub { $c->query(1, 'SELECT state FROM mtm.builds WHERE id = 64') eq 'failed' }), 'a session that died is noted');
+ok(poll_until(sub { $c->query(1, 'SELECT state FROM mtm.builds WHERE id = 64') eq 'failed' }), 'a session that died is noted');
 is($c->query(1, "SELECT count(*) FROM mtm.builds WHERE state = 'session' AND pid = $quiet->{backend}"), '1',
 	'one at work is not, though it does not say what it does');
 my $late = $c->session(2);
@@ -275,7 +275,7 @@ my $repeatable = $c->session(2, setup => [ q{SET default_transaction_isolation =
 $repeatable->send('REINDEX TABLE other');
 ok($repeatable->is_busy(1), 'what is left behind is waited for');
 $c->query(2, q{SET LOCAL allow_system_table_mods = on; UPDATE mtm.builds SET state = 'failed', ended_at = now() WHERE id = 65});
-is($repeatable->received_state(30), '', 'until it has ended, also under REPEATABLE READ');
+is($repeatable->received_state, '', 'until it has ended, also under REPEATABLE READ');
 
 # --- a node that fails
 
@@ -299,17 +299,17 @@ is($c->query($_, $small), 't', "node $_ is done") for 1, 2;
 like(told(1, 'REINDEX TABLE other'), qr/WARNING:  REINDEX was not executed on node 3, which is not online.*HINT/s, 'a node that is not online is named');
 $c->query(2, 'INSERT INTO t VALUES (70000, $$while node 3 is down$$)');
 $c->start(3);
-ok($c->wait_online(60), 'node 3 is back');
-ok(poll_until(60, sub { $c->query(3, $small) eq 't' }), 'and goes on with what it had begun');
-ok(poll_until(30, sub { $c->query(3, qq{SELECT count(*) FROM mtm.builds WHERE state IN ('queued', 'running')}) eq '0' }), 'nothing is left to do');
+ok($c->wait_online, 'node 3 is back');
+ok(poll_until(sub { $c->query(3, $small) eq 't' }), 'and goes on with what it had begun');
+ok(poll_until(sub { $c->query(3, qq{SELECT count(*) FROM mtm.builds WHERE state IN ('queued', 'running')}) eq '0' }), 'nothing is left to do');
 
-ok(poll_until(30, sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
+ok(poll_until(sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
 
 # REINDEX CONCURRENTLY waits for older snapshots, so a command that waits for it must hold none
 my ($blocker, $waiter) = map { $c->session(2) } 1, 2;
 $blocker->query($_) for 'BEGIN', 'LOCK TABLE other IN ROW EXCLUSIVE MODE';
 $s->send('REINDEX TABLE CONCURRENTLY other');
-ok(poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE locktype = 'virtualxid' AND NOT granted") > 0 }),
+ok(poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE locktype = 'virtualxid' AND NOT granted") > 0 }),
 	'a concurrent rebuild has begun on node 2');
 $waiter->query($_) for 'SET multimaster.maintenance = local', "SET default_transaction_isolation = 'repeatable read'";
 $waiter->send('VACUUM FULL pg_am');

@@ -25,8 +25,8 @@ for my $service (qw(active draining))
 
 	# It goes first because it already holds a lock
 	$migration->send("ALTER TABLE $table ADD n int DEFAULT 7; COMMIT");
-	is($migration->received_state(60), '', "$service: the DDL commits");
-	is($vacuum->received_state(60), '', "$service: and VACUUM FULL follows");
+	is($migration->received_state, '', "$service: the DDL commits");
+	is($vacuum->received_state, '', "$service: and VACUUM FULL follows");
 	$c->everywhere_is("TABLE $table", '1|7', "$service: all nodes have the row");
 }
 

@@ -155,7 +155,7 @@ my $s = $systems[0];
 $s->{there}->query('BEGIN; LOCK own IN ROW EXCLUSIVE MODE');
 $s->{here}->query('RESET lock_timeout');
 $s->{here}->send('VACUUM FULL own');
-ok(poll_until(30, sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE relation = 'own'::regclass AND NOT granted") > 0 }), 'maintenance waits');
+ok(poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE relation = 'own'::regclass AND NOT granted") > 0 }), 'maintenance waits');
 for my $sql ('VACUUM FULL t', 'CLUSTER', 'CLUSTER t', 'REINDEX INDEX t_pkey', 'REINDEX SCHEMA s', 'REINDEX TABLE missing')
 {
 	as_on_one_server("beside other maintenance: $sql", sub { $_[0]{visitor}->state($sql) });

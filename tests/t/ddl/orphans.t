@@ -18,7 +18,7 @@ $c->kill(3);
 $c->query(1, 'DROP ROLE etl');
 
 $c->start(3);
-ok($c->wait_online(60), 'the node catches up') or die $c->try_anyway(3, 'SELECT status_text FROM mtm.status()');
+ok($c->wait_online, 'the node catches up') or die $c->try_anyway(3, 'SELECT status_text FROM mtm.status()');
 $c->everywhere_is("SELECT count(*) FROM pg_roles WHERE rolname = 'etl'", 0, 'the role is gone');
 
 done_testing();

@@ -16,7 +16,7 @@ for my $kind ([ mode => 'eventual' ], [ consistency => 'strict' ])
 			map { "$_=0" } qw(min_parallel_table_scan_size min_parallel_index_scan_size parallel_setup_cost parallel_tuple_cost) ]);
 	my $s = $c->session(1);
 
-	$s->query($_) for "SET statement_timeout = '20s'", 'CREATE TABLE t (id int NOT NULL, parent int, v int)',
+	$s->query($_) for "SET statement_timeout = '$TIMEOUT s'", 'CREATE TABLE t (id int NOT NULL, parent int, v int)',
 		'INSERT INTO t SELECT g, g, g FROM generate_series(1, 2000) g';
 	is($s->state($_), '', "$kind->[1]: $_")
 		for 'ALTER TABLE t ADD PRIMARY KEY (id)', 'CREATE INDEX ON t (parent)', 'CREATE INDEX CONCURRENTLY ON t (v)',

@@ -37,7 +37,7 @@ like(answer('CREATE SCHEMA s CREATE TABLE t (e mood) PARTITION BY HASH (e)'), $r
 is(answer('CREATE TEMP TABLE t (e mood) PARTITION BY HASH (e)'), '', 'a temporary table may have any key');
 unlike(answer('CREATE TABLE IF NOT EXISTS existing (e mood) PARTITION BY HASH (e)'), qr/ERROR/, 'IF NOT EXISTS still does nothing');
 
-ok(wait_for(60, sub { answer('SELECT count(*) FROM mtm.mismatches()') eq '1' }), 'the background check finds the existing table');
+ok(poll_until(sub { answer('SELECT count(*) FROM mtm.mismatches()') eq '1' }), 'the background check finds the existing table');
 mtm_is('and the status shows it', 8, qr/public.existing has an unsafe partition key/, 'status', '-d', $uri);
 is(answer('DROP TABLE existing', 'SELECT * FROM mtm.check_nodes()'), '', 'until it is gone');
 

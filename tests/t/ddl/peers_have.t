@@ -23,7 +23,7 @@ sub library_path
 {
 	my ($node, $path) = @_;
 	$c->query($node, $_) for "ALTER SYSTEM SET dynamic_library_path = '$path'", 'SELECT pg_reload_conf()';
-	ok(poll_until(30, sub { $c->query($node, 'SHOW dynamic_library_path') eq $path }), "node $node looks for libraries in $path");
+	ok(poll_until(sub { $c->query($node, 'SHOW dynamic_library_path') eq $path }), "node $node looks for libraries in $path");
 }
 
 library_path(2, '/nowhere');
@@ -76,7 +76,7 @@ sub restart_without
 	$c->set_programs("$root$bin");
 	$c->start($node);
 	$c->set_programs($bin);
-	$c->wait_online(120) or timed_out("node $node does not come back");
+	$c->wait_online or timed_out("node $node does not come back");
 	return;
 }
 
@@ -132,7 +132,7 @@ is(($c->try($_ % 3 + 1, "SELECT mtm.alter_node($_, '$uris[$_ - 1]')"))[1], '', "
 like(($c->try(2, $_))[1], qr/^55006: role "link" is used for connections between the nodes/, "refused: $_")
 	for q{ALTER ROLE link PASSWORD 'other'}, 'ALTER ROLE link NOLOGIN', 'ALTER ROLE link NOSUPERUSER', q{ALTER ROLE link VALID UNTIL '2100-01-01'}, 'ALTER ROLE link RENAME TO chain', 'DROP ROLE link';
 is(($c->try(2, $_))[1], '', "allowed: $_") for q{ALTER ROLE link PASSWORD 'known'}, q{ALTER ROLE link VALID UNTIL 'infinity'};
-ok(poll_until(60, sub { $c->query(1, q{SELECT string_agg(DISTINCT usename, ',') FROM pg_stat_activity WHERE application_name LIKE 'multimaster node%'}) eq 'link' }),
+ok(poll_until(sub { $c->query(1, q{SELECT string_agg(DISTINCT usename, ',') FROM pg_stat_activity WHERE application_name LIKE 'multimaster node%'}) eq 'link' }),
 	'they use it');
 
 $c->stop(3);
@@ -143,7 +143,7 @@ $c->stop(3);
 		'the user is warned');
 }
 $c->start(3);
-$c->wait_online(120);
+$c->wait_online;
 $c->everywhere_is("SELECT count(*) FROM pg_extension WHERE extname IN ('hstore', 'citext')", '2', 'it has it when it is back');
 
 # As a plain server, without the library
@@ -160,17 +160,17 @@ sub by_hand
 	return $c->start($node);
 }
 by_hand(3, 'CREATE TABLE odd (a int)');
-$c->wait_online(120);
+$c->wait_online;
 like(($c->try(1, 'CREATE TABLE odd (id int PRIMARY KEY)'))[1], qr/^42P07: node 3 cannot execute this transaction: relation "odd" already exists/,
 	'a statement that fails on a node that differs is refused');
 $c->stop(3);
 $c->query(1, 'CREATE TABLE odd (id int PRIMARY KEY)');
 $c->start(3);
 my $text;
-ok(poll_until(60, sub { ($text) = $c->try_anyway(3, 'SELECT status_text FROM mtm.status()'); ($text // '') =~ /is disabled/ }), 'a node that was not asked, and differs, stops');
+ok(poll_until(sub { ($text) = $c->try_anyway(3, 'SELECT status_text FROM mtm.status()'); ($text // '') =~ /is disabled/ }), 'a node that was not asked, and differs, stops');
 like($text, qr/relation "odd" already exists\.  .*"mtm node resume 3"/, 'and says what to do');
 by_hand(3, 'DROP TABLE odd');
-ok($c->wait_online(120), 'it goes on where it stopped');
+ok($c->wait_online, 'it goes on where it stopped');
 $c->is_identical('at the end');
 
 done_testing();

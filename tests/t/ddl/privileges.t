@@ -157,6 +157,6 @@ for my $statement ('LOCK TABLE closed.t IN EXCLUSIVE MODE', 'TRUNCATE closed.t')
 }
 $c->everywhere_is('SELECT count(*) FROM closed.t', '1', 'all nodes go on');
 
-ok($c->wait_online(30), 'all online');
+ok($c->wait_online, 'all online');
 $c->is_identical('at the end');
 done_testing();

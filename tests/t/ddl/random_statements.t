@@ -38,7 +38,7 @@ sub repair
 {
 	my ($node, @sql) = @_;
 	my $s = MtmSession->new($c->uri($node) . " options='-c role=none -c search_path=public -c session_replication_role=origin -c default_transaction_read_only=off -c lock_timeout=0 -c statement_timeout=0'");
-	return map { $s->send($_); [ $s->receive(120) ] } @sql;
+	return map { $s->send($_); [ $s->receive ] } @sql;
 }
 
 # Roles and functions that later statements want; what is there stays as it is
@@ -81,7 +81,7 @@ sub look
 {
 	my ($name) = @_;
 	my $states;
-	my $online = poll_until(60, sub {
+	my $online = poll_until(sub {
 		$states = join(', ', map { join('', @{ (repair($_, 'SELECT status FROM mtm.status()'))[0] }) } $c->nodes);
 		return $states eq 'online, online, online';
 	});
@@ -131,7 +131,7 @@ sub finish
 {
 	my ($name) = @_;
 	my ($session, $sql) = @{ delete $busy{$name} };
-	my (undef, $error) = eval { $session->receive(60) };
+	my (undef, $error) = eval { $session->receive };
 	$error = "no answer: $@" if $@;
 	push @story, "$name: $sql -- " . ($error =~ s/\n.*//sr || 'done');
 	my $state = $error =~ /^(\w{5}): / ? $1 : $error eq '' ? 'done' : 'lost';

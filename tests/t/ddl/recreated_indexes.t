@@ -53,7 +53,7 @@ my ($blocker, $building) = ($c->session(2), $c->session(1));
 $c->sync;
 $blocker->query('BEGIN; LOCK TABLE busy IN ROW EXCLUSIVE MODE');
 $building->send('CREATE INDEX CONCURRENTLY ON busy (id)');
-poll_until(60, sub { $c->query(2, q{SELECT count(*) FROM mtm.builds WHERE state = 'running'}) }) or die 'the builder is not busy';
+poll_until(sub { $c->query(2, q{SELECT count(*) FROM mtm.builds WHERE state = 'running'}) }) or die 'the builder is not busy';
 for my $change ('ALTER n TYPE bigint', 'ADD r float8 DEFAULT random()')
 {
 	$c->query(1, $_) for 'CREATE UNIQUE INDEX going ON t (n)', 'DROP INDEX CONCURRENTLY going', 'INSERT INTO t (n) VALUES (1), (1)';
@@ -80,7 +80,7 @@ for my $node (1, 2)
 	$c->everywhere_is($indexes, 0, 'which removes it');
 }
 $blocker->query('ROLLBACK');
-is($building->received_state(60), '', 'the builder continues');
+is($building->received_state, '', 'the builder continues');
 
 # --- a REINDEX CONCURRENTLY was interrupted on node 2
 
@@ -107,10 +107,10 @@ $writer{$_}->query("BEGIN; LOCK TABLE from$_ IN ROW EXCLUSIVE MODE") for 1, 2;
 for my $node (1, 2)
 {
 	$creator{$node}->send("CREATE INDEX CONCURRENTLY ON from$node ((n + 1))");
-	poll_until(60, sub { $c->query(3 - $node, q{SELECT count(*) FROM mtm.builds WHERE state = 'running' AND name ~ '^from'}) })
+	poll_until(sub { $c->query(3 - $node, q{SELECT count(*) FROM mtm.builds WHERE state = 'running' AND name ~ '^from'}) })
 		or timed_out('the builder has not started');
 }
 $_->query('ROLLBACK') for values %writer;
-is($creator{$_}->received_state(60), '', "node $_ finishes its index while the other node creates one too") for 1, 2;
+is($creator{$_}->received_state, '', "node $_ finishes its index while the other node creates one too") for 1, 2;
 
 done_testing();

@@ -63,7 +63,7 @@ my $DELETED = q{SELECT n_tup_del FROM pg_stat_all_tables WHERE relid = 'v'::regc
 $c->query(1, 'UPDATE t SET price = 3 WHERE n > 18000');
 $c->query(1, $REFRESH);
 $c->sync;
-ok(poll_until(60, sub { $c->query(2, $DELETED) >= 2000 }), 'the statistics of the applier have arrived');
+ok(poll_until(sub { $c->query(2, $DELETED) >= 2000 }), 'the statistics of the applier have arrived');
 cmp_ok($c->query(2, $SCANNED), '<', 1_000_000, 'it has not scanned the view for each row');
 has_query_result('many changes');
 
@@ -103,7 +103,7 @@ $c->stop(3);
 for my $price (9, 10)
 {
 	$c->query(1, "UPDATE t SET price = $price WHERE n BETWEEN 60 AND 69");
-	ok(poll_until(60, sub { ($c->try(1, $REFRESH))[1] eq '' }), 'a refresh without node 3');
+	ok(poll_until(sub { ($c->try(1, $REFRESH))[1] eq '' }), 'a refresh without node 3');
 }
 $c->start(3);
 $c->wait_online(3);

@@ -16,7 +16,7 @@ my ($ddl, $holder) = map { $c->session(1) } 1, 2;
 sub await
 {
 	my ($node, $condition) = @_;
-	poll_until(60, sub { ($c->try_anyway($node, "SELECT $condition"))[0] eq 't' }) or timed_out("node $node: $condition");
+	poll_until(sub { ($c->try_anyway($node, "SELECT $condition"))[0] eq 't' }) or timed_out("node $node: $condition");
 	return;
 }
 
@@ -195,12 +195,12 @@ $c->while_away(3, 'paused', sub {
 	kill 'CONT', $writer{3}{backend};
 	$writer{3}->is_busy(0.3);
 	kill 'CONT', @frozen;
-	like($writer{3}->received_state(30), qr/^(40001|57P03)$/, 'a write of a node that has missed the build is rejected');
+	like($writer{3}->received_state, qr/^(40001|57P03)$/, 'a write of a node that has missed the build is rejected');
 	note $writer{3}{answer};
 });
 $c->everywhere_is($duplicates, 0, 'there is no duplicate');
 
-ok(poll_until(60, sub { !grep { $c->query($_, 'SELECT count(*) FROM mtm.builds WHERE ended_at IS NULL') } 2, 3 }),
+ok(poll_until(sub { !grep { $c->query($_, 'SELECT count(*) FROM mtm.builds WHERE ended_at IS NULL') } 2, 3 }),
 	'no row of mtm.builds remains pending')
   or diag(map { "node $_: " . $c->query($_, 'SELECT * FROM mtm.builds WHERE ended_at IS NULL') . "\n" } 2, 3);
 unlike($c->log($_), qr/Please report this|cannot be made valid|concurrent (insert|delete) in progress/, "no warning on node $_") for $c->nodes;

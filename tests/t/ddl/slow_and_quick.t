@@ -33,7 +33,7 @@ sub overtake
 	# The DDL could abort any statement of the session that blocks it
 	my $blocker = $c->session(2, setup => ['SELECT pg_advisory_lock(1)']);
 	$slow->send($statement);
-	poll_until(60, sub { $gate->query(q{SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted}) })
+	poll_until(sub { $gate->query(q{SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted}) })
 		or die "node 2 does not execute $statement";
 	is($quick->state($_), '', "$_ commits meanwhile") for @others;
 	$blocker->close;
@@ -58,7 +58,7 @@ is(overtake(q{DO 'BEGIN CREATE INDEX three ON archive (costly(n)); ALTER TABLE a
 	'40001, executions: 1', 'a generated name that has been taken meanwhile is a serialization failure');
 
 $c->start(3);
-$c->wait_online(60) or die "node 3 does not come back\n";
+$c->wait_online or die "node 3 does not come back\n";
 $c->sync;
 $c->everywhere_is(q{SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_index JOIN pg_class c ON c.oid = indexrelid
 	WHERE indrelid = 'archive'::regclass}, 'one two', 'the node that was down has executed what was committed');
@@ -90,7 +90,7 @@ is($slow->state('COMMIT') . $exclusive->received_state . $later->received_state 
 # Each session creates a table and then grants on all, as the hooks of dbt do
 $_->query("BEGIN; SET LOCAL multimaster.ddl_fence_timeout = '1h'; CREATE TABLE model_$_->{backend} ()") for $exclusive, $later;
 $_->send('GRANT SELECT ON ALL TABLES IN SCHEMA public TO clerk; COMMIT') for $exclusive, $later;
-is($exclusive->received_state(60) . $later->received_state(60), '', 'two sessions that need a whole schema do not wait for each other');
+is($exclusive->received_state . $later->received_state, '', 'two sessions that need a whole schema do not wait for each other');
 
 # DDL with precedence keeps all other DDL from committing
 $slow->query('BEGIN; SET LOCAL multimaster.ddl_precedence = on; CREATE TABLE first ()');
@@ -106,11 +106,11 @@ $slow->query('SET multimaster.commit_wait = origin; BEGIN; CREATE SCHEMA tenant;
 my ($second, $third) = map { $c->worker_pid($_, 'applier') } 2, 3;
 $c->pause_appliers(3);
 $slow->send('COMMIT');
-poll_until(60, sub { $quick->query(q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'multimaster trial applier' AND backend_xid IS NOT NULL}) })
+poll_until(sub { $quick->query(q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'multimaster trial applier' AND backend_xid IS NOT NULL}) })
 	or die 'node 2 does not execute the new schema';
 $c->pause_appliers(2);
 kill 'CONT', $third;
-poll_until(60, sub { $c->query(1, q{SELECT count(*) FROM pg_namespace WHERE nspname = 'tenant'}) }) or die 'the schema is not committed';
+poll_until(sub { $c->query(1, q{SELECT count(*) FROM pg_namespace WHERE nspname = 'tenant'}) }) or die 'the schema is not committed';
 ok($slow->is_busy(0.3), 'the COMMIT of DDL waits for a node that has not applied it');
 kill 'CONT', $second;
 is($slow->received_state, '', '... and then returns');

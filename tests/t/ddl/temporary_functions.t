@@ -94,7 +94,7 @@ is($other->query('SELECT a FROM mine'), '1', 'and nobody else');
 	my $applier = $c->worker_pid(2, 'applier');
 	expect_kills();
 	kill 'KILL', $user->query('SELECT pg_backend_pid()');
-	ok(poll_until(60, sub { ($c->worker_pid(2, 'applier') // $applier) != $applier && ($c->try(2, 'SELECT mtm.ping()'))[0] eq 't' }),
+	ok(poll_until(sub { ($c->worker_pid(2, 'applier') // $applier) != $applier && ($c->try(2, 'SELECT mtm.ping()'))[0] eq 't' }),
 		'node 2 is back');
 	my @idle = map { $c->session(2) } 1 .. 12;
 	$_->query('SELECT 1') for @idle;
@@ -102,5 +102,5 @@ is($other->query('SELECT a FROM mine'), '1', 'and nobody else');
 	$c->sync;
 	is(join('', map { $_->state('SELECT 1') } @idle), '', 'nobody is ended for what a crash has left');
 }
-ok(poll_until(30, sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
+ok(poll_until(sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
 done_testing();

@@ -66,7 +66,7 @@ $c->query(1, join ';', map { "CREATE TABLE $_ (id int PRIMARY KEY)" } @tables);
 # After a crash a node's numbers are ahead of the time for some seconds, and both count on from there
 $c->kill(1);
 $c->start(1);
-$c->wait_online(60);
+$c->wait_online;
 $c->query(1, 'INSERT INTO part VALUES (0)');
 apart(sub {
 	$c->query(1, 'TRUNCATE ' . join ', ', @tables);

@@ -143,9 +143,9 @@ run_as_server(@ctl, '-o', "-b -c shared_preload_libraries=''", '-l', "$c->{dir}/
 $c->query(3, "SELECT binary_upgrade_set_next_pg_type_oid($taken); CREATE TYPE mtm.squatter");
 run_as_server(@ctl, 'stop');
 $c->start(3);
-poll_until(60, sub { $c->log(3) =~ /planned failure/ }) or timed_out('node 3 did not try to create the table');
+poll_until(sub { $c->log(3) =~ /planned failure/ }) or timed_out('node 3 did not try to create the table');
 run_as_server('touch', $c->data_directory(3) . '/may_succeed');
-$c->wait_online(60, 3) or timed_out('node 3 did not come back');
+$c->wait_online(3) or timed_out('node 3 did not come back');
 
 $c->everywhere_is($_, $c->query(1, $_), 'a node that was down') for "SELECT 'missed'::regtype::oid, 'missed[]'::regtype::oid, 't'::regclass::oid";
 $c->everywhere_is($_, $c->query(1, $_), 'a replay after a rollback uses the OID again') for 'SELECT tableoid, r FROM retried r';

@@ -37,7 +37,7 @@ sub waits
 	my $waits;
 
 	$session->send($sql);
-	poll_until(60, sub { !$session->is_busy(0.01) || ($waits = $observe->($pid)) }) or die "neither ends nor waits: $sql";
+	poll_until(sub { !$session->is_busy(0.01) || ($waits = $observe->($pid)) }) or die "neither ends nor waits: $sql";
 	return $waits ? 'waits' : 'passes';
 }
 
@@ -114,7 +114,7 @@ for my $mode ('relaxed', 'asynchronous')
 	$c->sync;
 	$holder->query('BEGIN; INSERT INTO pairs VALUES (1, ROW(1))');
 	$other->send('RESET lock_timeout; ALTER TYPE pair ADD ATTRIBUTE b int');
-	poll_until(60, sub { !$other->is_busy(0.01) || $holder->query(q{SELECT count(*) FROM pg_locks WHERE NOT granted}) }) or die;
+	poll_until(sub { !$other->is_busy(0.01) || $holder->query(q{SELECT count(*) FROM pg_locks WHERE NOT granted}) }) or die;
 	is($holder->state('COMMIT') . $other->received_state, '', "$mode: a writer and a change of its column's type both commit");
 	$c->sync;
 	$c->everywhere_is('SELECT p FROM s.pairs', '(1,)', '... and the value has the new attribute');
@@ -122,10 +122,10 @@ for my $mode ('relaxed', 'asynchronous')
 	my $builder = q{SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'multimaster builder' AND wait_event = 'virtualxid'};
 	$holder->query('BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE review');
 	$other->send('CREATE INDEX CONCURRENTLY abandoned ON pairs (p)');
-	poll_until(60, sub { $c->query(2, $builder) }) or die 'the builder does not wait';
+	poll_until(sub { $c->query(2, $builder) }) or die 'the builder does not wait';
 	$c->query(1, "SELECT pg_cancel_backend($other->{backend})");
 	is($other->received_state, '57014', "$mode: an index build that waits for a snapshot on another node is canceled");
-	is($other->state(q{BEGIN; SET LOCAL lock_timeout = '20s'; DROP INDEX abandoned; COMMIT}), '', '... and leaves no lock there');
+	is($other->state(qq{BEGIN; SET LOCAL lock_timeout = '$TIMEOUT s'; DROP INDEX abandoned; COMMIT}), '', '... and leaves no lock there');
 	$holder->query('COMMIT');
 
 	if ($mode eq 'relaxed')
@@ -134,7 +134,7 @@ for my $mode ('relaxed', 'asynchronous')
 
 		$holder->query('BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE review');
 		$other->send('RESET lock_timeout; CREATE INDEX CONCURRENTLY awaited ON pairs (p)');
-		poll_until(60, sub { $c->query(2, $builder) && $c->query(3, q{SELECT state FROM mtm.builds WHERE name = 'awaited'}) eq 'built' })
+		poll_until(sub { $c->query(2, $builder) && $c->query(3, q{SELECT state FROM mtm.builds WHERE name = 'awaited'}) eq 'built' })
 			or die 'the builder does not wait';
 		is($observer->state('BEGIN; SET LOCAL multimaster.ddl_precedence = on; LOCK s.pairs IN SHARE MODE NOWAIT'), '55P03',
 			'an index build keeps its lock while it waits for other nodes');
@@ -146,11 +146,11 @@ for my $mode ('relaxed', 'asynchronous')
 
 		$holder->query('BEGIN; SELECT count(*) FROM pairs');
 		$other->query('DROP INDEX CONCURRENTLY awaited');
-		poll_until(60, sub { $c->query(2, $builder) }) or die 'the builder does not wait';
+		poll_until(sub { $c->query(2, $builder) }) or die 'the builder does not wait';
 		is($third->state('CREATE INDEX CONCURRENTLY ON s.shop (name); VACUUM FULL s.shop'), '',
 			'an index that waits for a reader does not hold up the work on other tables');
 		$holder->query('COMMIT');
-		ok(poll_until(60, sub { $c->query(2, q{SELECT count(*) FROM pg_index WHERE indrelid = 's.pairs'::regclass}) == 1 }),
+		ok(poll_until(sub { $c->query(2, q{SELECT count(*) FROM pg_index WHERE indrelid = 's.pairs'::regclass}) == 1 }),
 			'... and is dropped afterwards');
 
 		$observer->query('BEGIN; SELECT count(*) FROM s.shop');
@@ -187,7 +187,7 @@ for my $mode ('relaxed', 'asynchronous')
 		$pid;
 	} 'a', 'b';
 	is($pids[1], $pids[0] || 'a proxy', "$mode: the next transaction uses the same connection");
-	ok(poll_until(30, sub { !$holder->query("SELECT count(*) FROM pg_stat_activity WHERE pid = $pids[1]") }), '... which then ends');
+	ok(poll_until(sub { !$holder->query("SELECT count(*) FROM pg_stat_activity WHERE pid = $pids[1]") }), '... which then ends');
 	unlike($c->log(2), qr/idle-session timeout/, '... quietly');
 	is($other->state('ALTER TABLE shop ADD c int'), '', '... and is replaced');
 	$_->close for $holder, $other, $observer;

@@ -126,9 +126,9 @@ for my $case ([ 3, 'follower' ], [ 1, 'leader' ])
 	my $holder = $c->session($node);
 	$holder->query('SELECT pg_advisory_lock(77)');
 	$c->stop($node);
-	ok(poll_until(30, sub { $two->state("SET lock_timeout = '1s'; SELECT pg_advisory_xact_lock(77)") eq '' }), "a $role that stops gives back its lease");
+	ok(poll_until(sub { $two->state("SET lock_timeout = '1s'; SELECT pg_advisory_xact_lock(77)") eq '' }), "a $role that stops gives back its lease");
 	$c->start($node);
-	$c->wait_online(60);
+	$c->wait_online;
 	$holder = $c->session($node);
 	$holder->query('SELECT pg_advisory_lock(77)');
 	is($two->query('SELECT pg_try_advisory_xact_lock(77)'), 'f', 'and gets a new one after its restart');

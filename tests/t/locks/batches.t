@@ -43,11 +43,11 @@ for my $case (
 	for my $sessions (\@cluster, \@stock)
 	{
 		my ($one, $two) = @$sessions;
-		$one->query("BEGIN; $batch", 120);
+		$one->query("BEGIN; $batch");
 		my @states = map { $two->state("SET lock_timeout = '10s'; $_") } @passes;
 		push @states, $two->state("SET lock_timeout = '100ms'; $waits");
 		$two->send("RESET lock_timeout; $waits");
-		push @outcomes, [ @states, $one->state('COMMIT', 120), $two->received_state, $two->query($TOTALS) ];
+		push @outcomes, [ @states, $one->state('COMMIT'), $two->received_state, $two->query($TOTALS) ];
 	}
 	is_deeply($outcomes[0], $outcomes[1], "$batch (@{ $outcomes[1] })");
 }
@@ -56,7 +56,7 @@ for my $case (
 my $busy = $cluster[1];
 $cluster[0]->query('CREATE TABLE stop ()');
 $busy->send("DO \$\$ BEGIN WHILE NOT EXISTS (TABLE stop) LOOP $NEW; INSERT INTO purchase VALUES (1); COMMIT; END LOOP; END \$\$");
-is($cluster[0]->state($_, 120), '', "beside constant inserts: $_")
+is($cluster[0]->state($_), '', "beside constant inserts: $_")
 	for 'UPDATE customer SET score = 9 WHERE id <= 33500', 'INSERT INTO customer SELECT FROM generate_series(1, 33500)';
 $cluster[0]->query('INSERT INTO stop DEFAULT VALUES');
 is($busy->received_state, '', 'and none of those fails');
@@ -65,7 +65,7 @@ is($busy->received_state, '', 'and none of those fails');
 $_->query('SET multimaster.lock_waits = contended') for @cluster;
 $cluster[0]->query('TRUNCATE purchase');
 $cluster[1]->query('BEGIN; DELETE FROM customer WHERE id = 33000');
-$cluster[0]->query('INSERT INTO purchase SELECT generate_series(1, 33500)', 120);
+$cluster[0]->query('INSERT INTO purchase SELECT generate_series(1, 33500)');
 $c->sync;
 is($cluster[1]->state('COMMIT'), '40001', 'a delete loses against a batch of references');
 

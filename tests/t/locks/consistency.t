@@ -61,7 +61,7 @@ is(status(), 'strict; Nodes 1, 2 have used advisory locks', 'a session that has 
 
 my $failed = $c->session(2, setup => ['SET default_transaction_isolation = serializable']);
 $failed->send('BEGIN; SELECT 1 / (v - 42) FROM t');
-is($failed->received_state(60), '22012', 'a SERIALIZABLE transaction fails while its snapshot is active');
+is($failed->received_state, '22012', 'a SERIALIZABLE transaction fails while its snapshot is active');
 $failed->query($_) for 'ROLLBACK', 'BEGIN ISOLATION LEVEL READ COMMITTED';
 is($failed->query(q{SELECT (SELECT count(*) FROM pg_locks WHERE mode = 'SIReadLock' AND pid = pg_backend_pid()) FROM t}), 0,
 	'the next transaction, at READ COMMITTED, takes no predicate locks');
@@ -79,17 +79,17 @@ for my $statement ('VACUUM FULL t', 'CREATE INDEX CONCURRENTLY ON t (v)')
 {
 	$blocker->query('BEGIN; UPDATE t SET v = 0');
 	$admin->send($statement);
-	is($admin->received_state(60), '55P03', "lock_timeout ends $statement, which waits on another node");
+	is($admin->received_state, '55P03', "lock_timeout ends $statement, which waits on another node");
 	$blocker->query('ROLLBACK');
 }
 $c->query(1, 'DROP INDEX IF EXISTS t_v_idx');
 
 # Strong reads as the database's default must not lock administrators out
 $c->stop($_) for 2, 3;
-poll_until(60, sub { ($c->try_anyway(1, 'SELECT status FROM mtm.status()'))[0] eq 'isolated' }) or timed_out('node 1 is not isolated');
+poll_until(sub { ($c->try_anyway(1, 'SELECT status FROM mtm.status()'))[0] eq 'isolated' }) or timed_out('node 1 is not isolated');
 is(status(), 'strict', 'mtm status works without a majority');
 is(join('', $c->try_anyway(1, 'BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t')), '42', 'so do stale reads on request');
 $c->start;
-ok($c->wait_online(60, $c->nodes), 'the nodes return');
+ok($c->wait_online($c->nodes), 'the nodes return');
 
 done_testing;

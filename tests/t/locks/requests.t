@@ -63,7 +63,7 @@ for my $table ('t', 'parted')
 $rival->query(q{CREATE FUNCTION goes_on() RETURNS bool LANGUAGE sql AS 'SELECT NOT EXISTS (TABLE stop) FROM pg_sleep(0.002)'});
 $rival->query('UPDATE t SET v = 0 WHERE id = 0');
 $follower->send('WITH RECURSIVE n (i) AS (SELECT 1000 UNION ALL SELECT i + 1 FROM n WHERE goes_on()) INSERT INTO t TABLE n');
-poll_until(60, sub { $rival->query('UPDATE t SET v = 0 WHERE id = 0; SELECT count(*) > 10 FROM mtm.locks WHERE node = 2') eq 't' })
+poll_until(sub { $rival->query('UPDATE t SET v = 0 WHERE id = 0; SELECT count(*) > 10 FROM mtm.locks WHERE node = 2') eq 't' })
 	or timed_out('the bulk statement does not start');
 for my $waits ('always', 'contended')
 {

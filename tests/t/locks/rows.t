@@ -36,7 +36,7 @@ sub waits_locally
 {
 	my ($session, $sql) = @_;
 	$session->send($sql);
-	poll_until(60, sub { !$session->is_busy(0.01) || $observer->query("SELECT cardinality(pg_blocking_pids($session->{backend}))") })
+	poll_until(sub { !$session->is_busy(0.01) || $observer->query("SELECT cardinality(pg_blocking_pids($session->{backend}))") })
 		or timed_out("neither ends nor waits: $sql");
 	return $session->is_busy;
 }
@@ -205,6 +205,6 @@ for my $request ($ADD, 'BEGIN; LOCK t', 'SELECT pg_try_advisory_lock(2)')
 }
 is($c->status_of(1), 'online', 'all that was before the timeout');
 $c->start;
-$c->wait_online(90);
+$c->wait_online;
 
 done_testing();

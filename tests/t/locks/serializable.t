@@ -164,7 +164,7 @@ $c->set_leader(3);
 is(finish($one, $WRITE), '40001', 'a new leader knows the marks');
 
 # Each attempt lets another node overwrite its read, unless that COMMIT has to wait
-my $won = poll_until(120, sub {
+my $won = poll_until(sub {
 	$three->query("$BEGIN; TABLE duty");
 	$two->query("$BEGIN; " . bump(1));
 	$two->send('COMMIT');

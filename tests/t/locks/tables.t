@@ -66,7 +66,7 @@ for my $wants ('LOCK', 'TABLE')
 $one->query('BEGIN; TABLE t');
 $two->query('BEGIN; INSERT INTO u VALUES (1)');
 start_waiting($observer, $three, 'BEGIN; LOCK t; SELECT count(*) FROM t; COMMIT');
-poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass") }) or timed_out('node 2 is not locked');
+poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_locks WHERE relation = 't'::regclass") }) or timed_out('node 2 is not locked');
 start_waiting($observer, $one, 'INSERT INTO u VALUES (1) ON CONFLICT DO NOTHING; COMMIT');
 is($two->state('INSERT INTO t VALUES (3); COMMIT') . $one->received_state, '', 'a request that is only queued causes no deadlock');
 is(join('', $three->receive), 3, 'and sees what has overtaken it');

@@ -34,7 +34,7 @@ sub poll
 sub becomes
 {
 	my ($node, $sql, $expected, $name) = @_;
-	poll_until(90, sub { ($c->try($node, $sql))[0] eq $expected }) or timed_out($name);
+	poll_until(sub { ($c->try($node, $sql))[0] eq $expected }) or timed_out($name);
 	return pass($name);
 }
 
@@ -144,7 +144,7 @@ becomes(1, 'SELECT slot_name FROM mtm.slots', 'main', 'it is dropped after the r
 for my $node ($c->nodes)
 {
 	$home->query($node, $_) for 'ALTER SYSTEM SET max_slot_wal_keep_size = 0', 'SELECT pg_reload_conf()';
-	poll_until(90, sub {
+	poll_until(sub {
 		$c->query($node, $_) for 'SELECT pg_switch_wal()', 'CHECKPOINT';
 		$home->log($node) =~ /invalidating .*slot "main"/;
 	}) or timed_out('the invalidation');

@@ -22,7 +22,7 @@ my $c = $home->in_database('shop');
 sub becomes
 {
 	my ($node, $sql, $expected, $name) = @_;
-	MtmCluster::poll_until(90, sub { ($home->try($node, $sql))[0] eq $expected }) or timed_out($name);
+	MtmCluster::poll_until(sub { ($home->try($node, $sql))[0] eq $expected }) or timed_out($name);
 	return pass($name);
 }
 
@@ -140,7 +140,7 @@ becomes(1, "SELECT confirmed_position >= '@{[ lsn($sent[-1]) ]}' FROM mtm.slots"
 my %marks = map { $_ => $c->query($_, "SELECT format('restart_lsn > %L AND catalog_xmin::text::int8 > %s', pg_current_wal_lsn(), txid_current())") } $c->nodes;
 my $consumer = stream(2, 'audit');
 my $n = 1200;
-ok(MtmCluster::poll_until(90, sub {
+ok(MtmCluster::poll_until(sub {
 	$c->query($_, 'CHECKPOINT') for $c->nodes;
 	insert(2, ++$n);
 	$consumer->confirm(($consumer->read_through($n))[-1]{position});
@@ -152,7 +152,7 @@ $consumer->finish;
 
 insert(1, 2000, 2001);
 configure(3, 'max_slot_wal_keep_size = 0');
-MtmCluster::poll_until(90, sub {
+MtmCluster::poll_until(sub {
 	$c->query(3, $_) for 'SELECT pg_switch_wal()', 'CHECKPOINT';
 	$home->log(3) =~ /invalidating .*slot "audit"/;
 }) or timed_out('the invalidation');
@@ -215,13 +215,13 @@ my $summary = 'SELECT count(*), sum(n) FROM events';
 $c->query(1, 'CREATE PUBLICATION p FOR TABLE events');
 $subscriber->query($_) for 'SET client_min_messages = error', 'CREATE TABLE events (n int, pad text, more int)',
   "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1,127.0.0.1,127.0.0.1 port=$ports user=postgres dbname=shop' PUBLICATION p WITH (streaming)";
-MtmCluster::poll_until(90, sub { insert(2, ++$n); $subscriber->query('SELECT srsubstate FROM pg_subscription_rel') eq 'r' }) or timed_out('the copy');
+MtmCluster::poll_until(sub { insert(2, ++$n); $subscriber->query('SELECT srsubstate FROM pg_subscription_rel') eq 'r' }) or timed_out('the copy');
 like(refusal(2, 's', 0, "proto_version '3', publication_names 'p', two_phase 'on'"), qr/does not support two_phase/, 'two_phase as an option of the stream');
 $home->set_leader(2);
 insert(3, 4000);
 $home->kill(1);
 $c->query(2, 'INSERT INTO events VALUES (4001)');
-MtmCluster::poll_until(90, sub { $subscriber->query('SELECT max(n) FROM events') == 4001 });
+MtmCluster::poll_until(sub { $subscriber->query('SELECT max(n) FROM events') == 4001 });
 is($subscriber->query($summary), $c->query(2, $summary), 'the subscriber has every row once');
 
 # --- the node learns what happened while it was down ---
@@ -247,7 +247,7 @@ inject($home, 3, 'slot-done', 'wait');
 $other->send(create('holds_worker'));
 await_injection($home, 3);
 $creator->send(create('late'));
-poll_until(60, sub {
+poll_until(sub {
 	!$creator->is_busy
 	  || $home->query(2, "SELECT pg_cancel_backend(pid) FROM mtm.waits WHERE pid = $creator->{backend} AND wait_event = 'MultimasterAllNodes'");
 });

@@ -23,7 +23,7 @@ my $slots = 'SELECT slot_name FROM pg_replication_slots';
 sub await
 {
 	my ($what, $condition) = @_;
-	MtmCluster::poll_until(90, $condition) or timed_out($what);
+	MtmCluster::poll_until($condition) or timed_out($what);
 	return;
 }
 
@@ -260,7 +260,7 @@ sub crash_held_node
 	isnt(held_node(), $node, 'another node takes the table over');
 	$meanwhile->($node % 3 + 1) if $meanwhile;
 	$cluster->start($node);
-	$cluster->wait_online(90) or timed_out('the restart');
+	$cluster->wait_online or timed_out('the restart');
 	return;
 }
 

@@ -63,20 +63,20 @@ ends('a node that cannot write refuses', 2, qr/node 3.*could not write/, set("ho
 chmod 0600, path(3);
 {
 	open(my $standby, '|-', pg_program('psql'), '-X', $c->uri(2) . ' replication=true') or die $!;
-	poll_until(60, sub { $c->query(2, 'SELECT count(*) FROM pg_stat_replication') });
+	poll_until(sub { $c->query(2, 'SELECT count(*) FROM pg_stat_replication') });
 	ends('a standby is protected', 2, qr/node 2.*a standby/, set("host replication all all reject\n"));
 }
 is_deeply([ map { file($_) } $c->nodes ], \@original, 'no refusal has changed a file');
 
 $c->stop(3);
-poll_until(60, sub { ($c->try(1, "SELECT state <> 'online' FROM mtm.nodes() WHERE id = 3"))[0] eq 't' && !($c->try(1, 'CREATE TABLE IF NOT EXISTS t ()'))[1] });
+poll_until(sub { ($c->try(1, "SELECT state <> 'online' FROM mtm.nodes() WHERE id = 3"))[0] eq 't' && !($c->try(1, 'CREATE TABLE IF NOT EXISTS t ()'))[1] });
 my $rules = "# gr\xfc\xdf\nhost all all ::1/128 reject\nhost all +admins,postgres 127.0.0.1/32 trust\nhost all all all reject";
 ends('rules are set while a node is down', 0, qr/node 3 is not online/, set($rules));
 $c->start(3);
-$c->wait_online(60);
+$c->wait_online;
 for my $node ($c->nodes)
 {
-	ok(poll_until(60, sub { file($node) =~ /admins/ && !gets_in($node) }), "node $node enforces them");
+	ok(poll_until(sub { file($node) =~ /admins/ && !gets_in($node) }), "node $node enforces them");
 }
 $c->end_absence;
 is_deeply([ hba('show') ], [ 0, $rules ], 'they are shown byte by byte');
@@ -96,7 +96,7 @@ ends('a block without its end is left alone', 2, qr/must have one line/, hba('re
 put(path(3), $whole);
 ends('reset', 0, qr/removed/, hba('reset'));
 is_deeply([ map { file($_) } $c->nodes ], \@original, 'it restores every byte');
-ok(poll_until(60, sub { gets_in(2) }), 'and the access');
+ok(poll_until(sub { gets_in(2) }), 'and the access');
 
 $c->query(1, "ALTER ROLE boss PASSWORD 'secret'");
 $c->demand_password('boss', $c->nodes);

@@ -28,7 +28,7 @@ sub metric_is
 {
 	my ($name, $value) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return ok(wait_for(60, sub { http_get($http, '/metrics')->{body} =~ /^$name\{.*\} $value$/m }), "$name is $value");
+	return ok(poll_until(sub { http_get($http, '/metrics')->{body} =~ /^$name\{.*\} $value$/m }), "$name is $value");
 }
 
 END { local $?; shell("pg_ctl -D n$_ -m immediate stop") for grep { -e "$top/n$_/postmaster.pid" } keys %port; }
@@ -53,7 +53,7 @@ chmod 0600, $ENV{PGSERVICEFILE};
 my @create = ('cluster', 'create', 'east=service=east', 'w<st=service=west', '--yes');
 my $supervisor = fork // die $!;
 exec as_server_user('sh', '-c', "cd /; exec ${bin}postgres -D $west->{data} >> $west->{dir}/log 2>&1") if $supervisor == 0;
-ok(wait_for(60, sub { (psql($west->uri, 'SELECT'))[0] == 0 }), 'a server runs under a supervisor');
+ok(poll_until(sub { (psql($west->uri, 'SELECT'))[0] == 0 }), 'a server runs under a supervisor');
 mtm_is('which has to restart it', 7, qr/w<st: restart it now/, @create, '--timeout', 2);
 $west->restart;
 waitpid $supervisor, 0;
@@ -94,7 +94,7 @@ is(psql_ok(uri(4), 'SHOW listen_addresses'), '127.0.0.2,127.0.0.1', 'it listens 
 # --- node rebuild, while a lower ID is free ---
 
 shell('pg_ctl -D n3 stop');
-ok(wait_for(60, sub { mtm('status', '-d', $one) =~ /if its data is lost: mtm node rebuild 3 / }), 'status suggests a rebuild');
+ok(poll_until(sub { mtm('status', '-d', $one) =~ /if its data is lost: mtm node rebuild 3 / }), 'status suggests a rebuild');
 psql_ok($one, 'SELECT mtm.drop_node(3)', 'SELECT mtm.free_number(3)', 'CREATE TABLE t AS SELECT 1 AS a', 'CREATE UNLOGGED TABLE u AS TABLE t');
 my $path = psql_ok($one, "SELECT pg_relation_filepath('t')");
 my @rebuild = ('node', 'rebuild', '--dir', "$top/n4", '--from', $one, '--yes', '--force');
@@ -139,10 +139,10 @@ mtm_is('is noticed', 4, qr/Node 1 cannot archive/, 'status', '-d', $one);
 
 shell('pg_ctl -D n4 stop');
 $west->stop;
-ok(wait_for(60, sub { mtm('status', '-d', $one) =~ /is isolated/ }), 'the majority is lost');
+ok(poll_until(sub { mtm('status', '-d', $one) =~ /is isolated/ }), 'the majority is lost');
 mtm_ok('force-quorum', 'cluster', 'force-quorum', '-d', $one, '--yes');
 shell('pg_ctl -D n4 -l n4.log start');
-ok(wait_for(60, sub { mtm('status', '-d', uri(4)) =~ /given up.*^ +4 +disabled .*:$port{'4'} \(asked\)/ms }), 'the node lists itself')
+ok(poll_until(sub { mtm('status', '-d', uri(4)) =~ /given up.*^ +4 +disabled .*:$port{'4'} \(asked\)/ms }), 'the node lists itself')
   or diag(scalar mtm('status', '-d', uri(4)));
 mtm_is('and is rebuilt without --host', 0, qr/node 4 is online again/, @rebuild);
 

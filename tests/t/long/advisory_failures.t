@@ -17,7 +17,7 @@ sub pay { my ($who) = @_; return "INSERT INTO payout SELECT '$who' WHERE NOT EXI
 sub start_over
 {
 	my ($leader) = @_;
-	$c->wait_online(90) or die "the nodes are not online\n";
+	$c->wait_online or die "the nodes are not online\n";
 	$c->set_leader($leader);
 	$c->query(1, 'DELETE FROM payout');
 	$c->sync;
@@ -30,11 +30,11 @@ for my $leader (1, 3)
 	$holder->query($_) for 'BEGIN', 'SELECT pg_advisory_lock(1)', pay('frozen');
 	$c->kill(1, 'STOP');
 	$holder->send('COMMIT');
-	poll_until(90, sub { $next->state('SELECT pg_advisory_lock(1)') eq '' }) or timed_out('the lock never moves on');
+	poll_until(sub { $next->state('SELECT pg_advisory_lock(1)') eq '' }) or timed_out('the lock never moves on');
 	$next->query(pay('next'));
 	$c->kill(1, 'CONT');
 	isnt($holder->received_state, '', "led by node $leader: a frozen holder cannot commit");
-	$c->wait_online(90);
+	$c->wait_online;
 	$c->everywhere_is('TABLE payout', 'next', 'only the next holder has paid');
 	is($c->query(1, "SELECT count(pid), count(*) FROM pg_locks WHERE locktype = 'advisory'"), '0|1', 'the first is gone, and its node shows the next');
 }

@@ -45,7 +45,7 @@ sub archive
 	my ($uri) = @_;
 	psql_ok($uri, "SELECT pg_create_restore_point('test')");
 	my $last = psql_ok($uri, 'SELECT pg_walfile_name(pg_switch_wal())');
-	poll_until(60, sub { psql_ok($uri, "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver") eq 't' })
+	poll_until(sub { psql_ok($uri, "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver") eq 't' })
 	  or die "$last is not archived: ", `tail $top/*.log`;
 	return $last;
 }
@@ -55,7 +55,7 @@ sub stanza_of
 {
 	my ($node) = @_;
 	my $stanza;
-	poll_until(90, sub { sleep 1; my $said = status(); die `tail $top/*/pg_multimaster/backup*` if $said =~ /last backup/;
+	poll_until(sub { sleep 1; my $said = status(); die `tail $top/*/pg_multimaster/backup*` if $said =~ /last backup/;
 			($stanza) = $said =~ /^ *$node +backup +(\S+) +[\d:]+ old/m })
 	  or die status(), `tail $top/*/pg_multimaster/backup*`;
 	return $stanza;
@@ -65,7 +65,7 @@ sub write_rows
 {
 	my ($uri) = @_;
 	$rows += 100;
-	poll_until(60, sub { (psql($uri, "INSERT INTO orders SELECT generate_series(1, $rows) ON CONFLICT DO NOTHING"))[0] == 0 }) or die 'could not write';
+	poll_until(sub { (psql($uri, "INSERT INTO orders SELECT generate_series(1, $rows) ON CONFLICT DO NOTHING"))[0] == 0 }) or die 'could not write';
 	return { rows => $rows, time => psql_ok("$uri options=-cTimeZone=Asia/Kolkata", 'SELECT clock_timestamp() FROM pg_sleep(1)') };
 }
 
@@ -76,7 +76,7 @@ sub restores
 	stop('restored');
 	shell("rm -rf restored; $found->{command} --pg1-path=$top/restored");
 	shell(pg_program('pg_ctl') . " -s -D $top/restored -l restored.log -o '-p @{[ $port + 1 ]}' start");
-	poll_until(90, sub { (psql($restored, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die slurp("$top/restored.log");
+	poll_until(sub { (psql($restored, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die slurp("$top/restored.log");
 	is(psql_ok($restored, 'SELECT count(*) FROM orders'), $point->{rows}, "$found->{stanza} has the rows of that time");
 	return;
 }
@@ -136,10 +136,10 @@ for my $bypass ('true', "$environment PGBACKREST_ARCHIVE_PUSH_QUEUE_MAX=1MiB $to
 	for my $command ($bypass, "$environment $top/mtm backup pgbackrest-push %p")
 	{
 		psql_ok($c->uri(2), "ALTER SYSTEM SET archive_command = '$command'", 'SELECT pg_reload_conf()');
-		poll_until(60, sub { psql_ok($c->uri(2), 'SHOW archive_command') eq $command });
+		poll_until(sub { psql_ok($c->uri(2), 'SHOW archive_command') eq $command });
 		archive($c->uri(2)) for 1, 2;
 	}
-	ok(poll_until(90, sub { my $now = slurp($record); $now ne $before && $now =~ /done/ }), 'one follows a gap');
+	ok(poll_until(sub { my $now = slurp($record); $now ne $before && $now =~ /done/ }), 'one follows a gap');
 }
 
 # Only the rebuilt node archives these commits, which are its own
@@ -174,6 +174,6 @@ mtm_ok('a new cluster', 'cluster', 'create', "main=$restored dbname=" . $c->home
 is(psql_ok($restored, "SELECT replicated, mtm.has_standard_level(name) FROM mtm.databases WHERE name = 'mydb'"), $c->is_standard ? 't|t' : 't|f',
 	'has the choices of the old one');
 archive($restored);
-ok(poll_until(90, sub { sleep 1; (mtm('status', '-d', $restored))[1] =~ /backup +(?!\Q$stanzas[-1]\E)mtm\S+ +[\d:]+ old/ }), 'is backed up too');
+ok(poll_until(sub { sleep 1; (mtm('status', '-d', $restored))[1] =~ /backup +(?!\Q$stanzas[-1]\E)mtm\S+ +[\d:]+ old/ }), 'is backed up too');
 
 done_testing();

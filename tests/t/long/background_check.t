@@ -17,7 +17,7 @@ sub becomes
 {
 	my ($node, $sql, $expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	poll_until(180, sub { $c->query($node, $sql) eq $expected });
+	poll_until(sub { $c->query($node, $sql) eq $expected });
 	return is($c->query($node, $sql), $expected, $name);
 }
 
@@ -33,7 +33,7 @@ sub restart_with
 	$c->query(1, "ALTER SYSTEM SET $_") for @_;
 	$c->stop(1);
 	$c->start(1);
-	return $c->wait_online(60);
+	return $c->wait_online;
 }
 
 $c->query(1, $_) for 'CREATE EXTENSION pg_surgery', 'CREATE TABLE big (id int PRIMARY KEY, v text)',
@@ -71,7 +71,7 @@ my $file = $c->data_directory(3) . '/pg_multimaster/comparisons';
 $c->stop(3);
 truncate $file, 100 or die "$file: $!";
 $c->start(3);
-$c->wait_online(60);
+$c->wait_online;
 like($c->log(3), qr/ignoring file "pg_multimaster\/comparisons"/, 'a damaged record does not prevent the start');
 becomes(3, $COUNTS, '101|1', 'and is restored from the other nodes');
 

@@ -59,7 +59,7 @@ END { local $?; stop($_) for $top ? qw(new new2) : (); }
 sub write_rows
 {
 	my (@nodes) = @_;
-	poll_until(60, sub { $c->try(3, "INSERT INTO orders SELECT FROM generate_series((SELECT count(*) + 1 FROM orders), $rows + 100)");
+	poll_until(sub { $c->try(3, "INSERT INTO orders SELECT FROM generate_series((SELECT count(*) + 1 FROM orders), $rows + 100)");
 			!grep { (($c->try($_, 'SELECT count(*) FROM orders'))[0] // '') ne $rows + 100 } @nodes }) or die 'could not write';
 
 	# pgBackRest chooses the backup by whole seconds
@@ -74,7 +74,7 @@ sub restored_rows
 	my $uri = $c->uri($stanza =~ /(\d)/);
 	stop('new');
 	shell('rm -rf new; ' . example('--type=time', node2 => $stanza, '2026-12-30 12:00:00+00' => $point->{time}) . example('pg_ctl'));
-	poll_until(120, sub { (psql($uri, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die slurp("$top/new.log");
+	poll_until(sub { (psql($uri, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die slurp("$top/new.log");
 	return psql_ok($uri, 'SELECT count(*) FROM orders');
 }
 
@@ -86,19 +86,19 @@ for my $n (1, 2)
 	psql_ok($c->uri($n), split /\n/, example('archive_timeout', node1 => "node$n"));
 	$c->stop($n);
 	$c->start($n);
-	ok($c->wait_online(60), "node $n is restarted");
+	ok($c->wait_online, "node $n is restarted");
 	psql_ok($c->uri($n), 'CHECKPOINT', 'SELECT pg_switch_wal()');
-	ok(poll_until(60, sub { status() =~ /Node $n cannot archive/ }), 'status reports that its stanza is missing');
+	ok(poll_until(sub { status() =~ /Node $n cannot archive/ }), 'status reports that its stanza is missing');
 	shell(example('node1 stanza-create', node1 => "node$n"));
 }
-ok(poll_until(60, \&has_no_problem), 'and no longer once it exists');
+ok(poll_until(\&has_no_problem), 'and no longer once it exists');
 
 psql_ok($c->uri(2), 'CHECKPOINT', "SELECT pg_create_physical_replication_slot('forgotten', true)");
 ok(has_no_problem(), 'a new slot is no problem');
 psql_ok($c->uri(2), ('CHECKPOINT', 'SELECT pg_switch_wal()') x 3);
 like(status(), qr/slot "forgotten" on node 2 is inactive and retains \d+ MB/, 'a slot that retains WAL is');
 psql_ok($c->uri(2), "ALTER SYSTEM SET max_slot_wal_keep_size = 0", 'SELECT pg_reload_conf()');
-ok(poll_until(60, sub { $c->query(2, 'CHECKPOINT'); status() =~ /slot "forgotten" on node 2 has lost/ }), 'so is one that has lost it');
+ok(poll_until(sub { $c->query(2, 'CHECKPOINT'); status() =~ /slot "forgotten" on node 2 has lost/ }), 'so is one that has lost it');
 psql_ok($c->uri(2), status() =~ /(SELECT pg_drop_replication_slot\(.*?\))/, 'ALTER SYSTEM RESET max_slot_wal_keep_size', 'SELECT pg_reload_conf()');
 unlike(status(), qr/forgotten/, 'the suggested statement removes it');
 
@@ -106,7 +106,7 @@ my $before = write_rows(1, 2);
 $c->kill(1);
 my $outage = write_rows(2);
 $c->start(1);
-ok($c->wait_online(60), 'node 1 returns after a crash');
+ok($c->wait_online, 'node 1 returns after a crash');
 my $returned = write_rows(1, 2);
 write_rows(1, 2);
 shell(example('node2 check', node2 => 'node1'));
@@ -137,7 +137,7 @@ my @new = ($c->uri(2), "host=127.0.0.1 port=$spare_port user=postgres dbname=myd
 psql_ok($_, 'INSERT INTO orders SELECT FROM generate_series(1, 500)') for @new;
 for my $uri (@new)
 {
-	ok(poll_until(60, sub { psql_ok($uri, 'SELECT count(*) FROM orders') == $lost->{rows} + 1000 }), 'the new cluster has old and new rows');
+	ok(poll_until(sub { psql_ok($uri, 'SELECT count(*) FROM orders') == $lost->{rows} + 1000 }), 'the new cluster has old and new rows');
 }
 like(mtm_ok('status of the new cluster', 'status', '--wait', '-d', $new[0]), qr/This is a standard cluster/, 'it is standard again');
 mtm_ok('and its nodes are the same', 'cluster', 'verify', '-d', $new[0]);

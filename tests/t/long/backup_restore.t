@@ -42,7 +42,7 @@ sub archive
 	my ($uri) = @_;
 	psql_ok($uri, "SELECT pg_create_restore_point('test')");
 	my $last = psql_ok($uri, 'SELECT pg_walfile_name(pg_switch_wal())');
-	poll_until(90, sub { psql_ok($uri, "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver") eq 't' }) or die `tail $top/*.log`;
+	poll_until(sub { psql_ok($uri, "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver") eq 't' }) or die `tail $top/*.log`;
 	return;
 }
 
@@ -50,7 +50,7 @@ sub await_backup
 {
 	my ($dir) = @_;
 	my $record = "$top/$dir/pg_multimaster/backup";
-	poll_until(120, sub { -e $record && slurp($record) =~ /done|failed/ }) && slurp($record) =~ /done/ or die `tail $record*`;
+	poll_until(sub { -e $record && slurp($record) =~ /done|failed/ }) && slurp($record) =~ /done/ or die `tail $record*`;
 	return (slurp($record) =~ /stanza = (\S+)/)[0];
 }
 
@@ -118,7 +118,7 @@ $c->stop(1);
 my $down = POSIX::strftime('%F %T+00', gmtime(time + 1));
 sleep 2;
 $c->start(1);
-poll_until(120, sub { (psql($c->uri(1) . ' dbname=' . $c->home_name, "SELECT mtm.set_hba('host all intruder all reject')"))[0] == 0 }) or die 'node 1 is not back';
+poll_until(sub { (psql($c->uri(1) . ' dbname=' . $c->home_name, "SELECT mtm.set_hba('host all intruder all reject')"))[0] == 0 }) or die 'node 1 is not back';
 $c->query(1, $_) for "CREATE SUBSCRIPTION feed CONNECTION 'host=$top/none' PUBLICATION feed WITH (connect = false)", 'ALTER SUBSCRIPTION feed ENABLE';
 if ($c->is_standard)
 {
@@ -131,7 +131,7 @@ $c->in_database($_)->query(1, "CREATE FUNCTION freeze_ddl() RETURNS event_trigge
 	. ' CREATE EVENT TRIGGER freeze_ddl ON ddl_command_start EXECUTE FUNCTION freeze_ddl()')
   for $c->is_standard ? ($c->home_name, 'mydb') : ('mydb');
 mtm_ok('a setting after the backup', qw(config set shared_buffers=37MB -d), $c->uri(1));
-ok(poll_until(60, sub { $c->home->query(1, 'TABLE mtm.standby_state') =~ /37MB/ }), 'gets into the WAL');
+ok(poll_until(sub { $c->home->query(1, 'TABLE mtm.standby_state') =~ /37MB/ }), 'gets into the WAL');
 $c->query($_, 'INSERT INTO orders SELECT FROM generate_series(1, 50)') for 2, 1;
 $time = $c->query(1, 'SELECT clock_timestamp() FROM pg_sleep(1.1)');
 $c->query(1, 'DELETE FROM orders');

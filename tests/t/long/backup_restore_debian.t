@@ -50,7 +50,7 @@ sub sql { my (@sql) = @_; return shell(join ' ', 'psql -Xq -v ON_ERROR_STOP=1 sh
 sub await_backup
 {
 	my $record = "$data/pg_multimaster/backup";
-	return ok(wait_for(120, sub { -e $record && slurp($record) =~ /done|failed/ }) && slurp($record) =~ /done/, 'it is backed up')
+	return ok(poll_until(sub { -e $record && slurp($record) =~ /done|failed/ }) && slurp($record) =~ /done/, 'it is backed up')
 	  || die `tail $record* /var/log/postgresql/*`;
 }
 

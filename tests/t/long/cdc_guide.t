@@ -22,7 +22,7 @@ my @status = ('status', '-d', $c->uri(1));
 sub comes
 {
 	my ($uri, $sql, $expected, $name) = @_;
-	wait_for(90, sub { (psql($uri, $sql))[1] eq $expected });
+	poll_until(sub { (psql($uri, $sql))[1] eq $expected });
 	return is(psql_ok($uri, $sql), $expected, $name);
 }
 
@@ -30,7 +30,7 @@ sub status_becomes
 {
 	my ($name, $code, $pattern) = @_;
 	my ($got, $text);
-	return ok(wait_for(90, sub { ($got, $text) = mtm(@status); $got == $code && $text =~ $pattern }), $name) || diag($text);
+	return ok(poll_until(sub { ($got, $text) = mtm(@status); $got == $code && $text =~ $pattern }), $name) || diag($text);
 }
 
 # Stops the node, and returns the command that rebuilds it

@@ -49,7 +49,7 @@ sub await
 {
 	my ($what, $condition) = @_;
 	my @exited;
-	my $met = wait_for(180, sub { sleep 0.5; (@exited = grep { waitpid $pid{$_}, POSIX::WNOHANG } keys %pid) || $condition->() });
+	my $met = poll_until(sub { sleep 0.5; (@exited = grep { waitpid $pid{$_}, POSIX::WNOHANG } keys %pid) || $condition->() });
 	return pass($what) if $met && !@exited;
 	diag("--- machine $_\n", substr(output($_), -3000)) for sort keys %pid;
 	diag(status(), map { slurp($_) } glob "$top/*/data/pg_multimaster/backup.log");

@@ -45,7 +45,7 @@ for my $kind ([], [ cluster => 'relaxed' ], [ referee => 1 ], [ mode => 'eventua
 			$dir, pg_program('psql'), $c->proxy_uri($_)) or die $!;
 		$out
 	} @fronts;
-	poll_until(60, sub { $c->query(1, 'SELECT count(*) FROM t') > 5 });
+	poll_until(sub { $c->query(1, 'SELECT count(*) FROM t') > 5 });
 	is(restart($done, qr/Restarted/, '--pending'), join(' ', (grep { $_ > 1 } $c->nodes), 1), "@$kind: all nodes, and the writer last");
 	mkdir "$dir/stop";
 	my @answers = map { readline $_ } @clients;
@@ -91,7 +91,7 @@ is(services(), 'active draining active', 'but ends the drain of the first, and n
 my $mtm = $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm";
 my $command = "$mtm sandbox stop $c->{dir} %n && $mtm sandbox start $c->{dir} %n";
 $c->mtm(qw(cluster restart --check-interval 1 --restart-command), "$command; kill -KILL \$PPID");
-$c->wait_online(60);
+$c->wait_online;
 is(restart(0, qr/still drained/, '--restart-command', $command), '1 2 3', 'it can be repeated after a kill');
 is(services(), 'active draining active', 'the node that the administrator has drained stays so');
 $c->mtm(qw(node undrain 2));
@@ -104,10 +104,10 @@ is($code, 0, 'a login to one node is enough') or diag($text);
 
 $c->set_leader(1);
 $c->stop(3);
-poll_until(60, sub { $c->query(1, "SELECT state <> 'online' FROM mtm.nodes() WHERE id = 3") eq 't' });
+poll_until(sub { $c->query(1, "SELECT state <> 'online' FROM mtm.nodes() WHERE id = 3") eq 't' });
 like(($c->mtm(qw(cluster restart)))[1], qr/no majority/, 'it refuses if no node can be spared');
 $c->start(3);
-$c->wait_online(60);
+$c->wait_online;
 $c->destroy;
 
 SKIP:
@@ -127,14 +127,14 @@ $c = MtmCluster->new(nodes => 2, in_home => 1, set => ['logging_collector=on']);
 $c->query($_, 'SELECT mtm.node_forget(cluster_id) FROM mtm.status()') for 2, 1;
 $c->stop(2);
 $c->{nodes} = 1;
-poll_until(60, sub { !($c->try(1, "SELECT mtm.init_cluster(\$\$@{[ $c->uri(1) ]}\$\$, '{}')"))[1] }) or die 'no cluster of one node';
+poll_until(sub { !($c->try(1, "SELECT mtm.init_cluster(\$\$@{[ $c->uri(1) ]}\$\$, '{}')"))[1] }) or die 'no cluster of one node';
 my ($parent, $name) = $c->data_directory(1) =~ m{(.*)/(.*)};
 $c->stop(1);
 my $systemd = IO::Socket::UNIX->new(Type => SOCK_DGRAM, Local => "$dir/notify") or die $!;
 chmod 0777, "$dir/notify";
 $systemd->blocking(0);
 MtmCluster::run_program(as_server_user('env', '-C', $parent, "NOTIFY_SOCKET=$dir/notify", 'sh', '-c', 'exec "$0" -D "$1" >>"$1/start.log" 2>&1 &', pg_program('postgres'), $name));
-$c->wait_online(60);
+$c->wait_online;
 my ($pid) = postmasters();
 is(restart(6, qr/--allow-downtime/), '', 'the only node is not restarted without consent');
 is(restart(0, qr/Restarted node 1/, '--allow-downtime'), '1', 'but with it');
@@ -146,9 +146,9 @@ unlike($told, qr/STOPPING/, 'the supervisor is not told of a shutdown');
 my $checkpointer = $c->query(1, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'");
 kill 'STOP', $checkpointer;
 $c->home->try(1, 'SELECT mtm.restart_node()');
-ok(poll_until(60, sub { ($c->try(1, 'SELECT 1'))[1] =~ /shutting down/ }), 'a restart has begun');
+ok(poll_until(sub { ($c->try(1, 'SELECT 1'))[1] =~ /shutting down/ }), 'a restart has begun');
 kill 'INT', $pid;
 kill 'CONT', $checkpointer;
-ok(poll_until(60, sub { !-e "/proc/$pid/exe" }), 'a request to stop wins over it');
+ok(poll_until(sub { !-e "/proc/$pid/exe" }), 'a request to stop wins over it');
 
 done_testing();

@@ -10,7 +10,7 @@ use Test::More;
 
 my $c = MtmCluster->new(set => [ 'multimaster.lock_waits=always', 'multimaster.read_consistency=strong', 'max_prepared_transactions=2',
 	'multimaster.heartbeat_recv_timeout=8s', 'multimaster.ddl_fence_timeout=10min', 'deadlock_timeout=200ms' ]);
-my @setup = (setup => [ 'SET search_path = new, a, b', "SET statement_timeout = '30s'" ]);
+my @setup = (setup => [ 'SET search_path = new, a, b', "SET statement_timeout = '$TIMEOUT s'" ]);
 my ($open, $near, $far, $relaxed, $observer) = map { $c->session($_, @setup) } 1, 1, 2, 2, 3;
 $relaxed->query('SET multimaster.lock_waits = contended; SET multimaster.ddl_precedence = on; CREATE ROLE r');
 

@@ -22,7 +22,7 @@ for my $database (@databases)
 }
 my ($code, $text) = $c->command('node', 'rebuild', '--dir', $c->data_directory(3), '--from', $c->uri(1), '--yes', '--force');
 is($code, 0, 'node 3 becomes a copy of node 1') or diag($text);
-$c->wait_online(60) or timed_out('node 3 does not return');
+$c->wait_online or timed_out('node 3 does not return');
 $_->query('COMMIT') for @blockers;
 is($_->received_state, '', 'the statement ends') for @builds;
 $_->everywhere_is("SELECT indisvalid FROM pg_index WHERE indexrelid = 'by_v'::regclass", 't', 'the index is valid') for @databases;

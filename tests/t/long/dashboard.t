@@ -97,13 +97,13 @@ sub shows
 	my (%expected) = @_;
 	for my $title (sort keys %expected)
 	{
-		poll_until(60, sub { shown($title) eq $expected{$title} });
+		poll_until(sub { shown($title) eq $expected{$title} });
 		is(shown($title), $expected{$title}, "\"$title\" shows $expected{$title}");
 	}
 	return;
 }
 
-poll_until(60, sub { $http->get("http://$address/-/ready")->{success} && series('up == 1') == 3 }) or die slurp("$top/prometheus.log");
+poll_until(sub { $http->get("http://$address/-/ready")->{success} && series('up == 1') == 3 }) or die slurp("$top/prometheus.log");
 for my $variable (grep { $_->{type} eq 'query' } @{ $dashboard->{templating}{list} })
 {
 	my ($query, $label) = $variable->{query} =~ /^label_values\((.*), (\w+)\)$/ or die $variable->{query};
@@ -118,7 +118,7 @@ for my $panel (@panels)
 	{
 		my $name = "$panel->{title}, query $target->{refId}";
 		my (@series, %legends);
-		ok(poll_until(120, sub {
+		ok(poll_until(sub {
 			$c->query($_, 'INSERT INTO orders DEFAULT VALUES') for $c->nodes;
 			@series = series($target->{expr});
 			return @series && !grep { $_->{value}[1] =~ /NaN|Inf/ } @series;
@@ -135,12 +135,12 @@ for my $panel (@panels)
 
 shows(Majority => 1, 'Members not online' => 0, 'Tolerated failures' => 1, 'Broken links' => 0, Differences => 0, 'Backup problems' => 0,
 	'Firing alerts' => 0, State => '4 4 4', 'Nodes that can serve a slot' => 3, Subscriptions => 1);
-poll_until(120, sub { series('mtm_backup_age_seconds >= 0') == 3 }) or timed_out('a backup does not finish');
+poll_until(sub { series('mtm_backup_age_seconds >= 0') == 3 }) or timed_out('a backup does not finish');
 $c->compare_nodes;
 $c->stop(3);
 shows(Majority => 1, 'Members not online' => 1, 'Tolerated failures' => 0, State => '4 4', Links => '0 0 1 1');
 $c->stop(2);
 shows(Majority => 0, Writer => '');
-ok(poll_until(60, sub { series('ALERTS{alertname="NoMajority", alertstate="firing"}') && shown('Firing alerts') > 0 }), 'the shipped rules fire');
+ok(poll_until(sub { series('ALERTS{alertname="NoMajority", alertstate="firing"}') && shown('Firing alerts') > 0 }), 'the shipped rules fire');
 
 done_testing();

@@ -23,11 +23,11 @@ for my $base (map { $c->data_directory($_) . '/base' } $c->nodes)
 sub settles
 {
 	my ($name, $count, $what) = @_;
-	$c->wait_online(90);
+	$c->wait_online;
 	$c->everywhere_is("SELECT count(*) FROM mtm.databases WHERE name = '$name' AND replicated", $count, $what);
 	for my $node ($c->nodes)
 	{
-		MtmCluster::poll_until(60, sub { $c->query($node, $strays) eq $foreign });
+		MtmCluster::poll_until(sub { $c->query($node, $strays) eq $foreign });
 		is($c->query($node, $strays), $foreign, "node $node has removed its own files, and no others");
 	}
 }
@@ -39,7 +39,7 @@ sub begin_creation
 	my ($session, $blocker) = map { $c->session($_) } 1, 3;
 	$blocker->query('BEGIN; LOCK pg_shseclabel IN SHARE MODE');
 	$session->send("CREATE DATABASE $name");
-	MtmCluster::poll_until(60, sub { !grep { $c->query($_, $strays) eq $foreign } $c->nodes }) or die 'no copy was made';
+	MtmCluster::poll_until(sub { !grep { $c->query($_, $strays) eq $foreign } $c->nodes }) or die 'no copy was made';
 	return ($session, $blocker);
 }
 
@@ -58,7 +58,7 @@ settles('lost', 0, 'nor after a crash of the origin');
 
 ($session, $blocker) = begin_creation('kept');
 $c->kill(3);
-is($session->received_state(90), '', 'it survives the crash of another node');
+is($session->received_state, '', 'it survives the crash of another node');
 $c->start(3);
 settles('kept', 1, 'all nodes have it');
 
@@ -66,7 +66,7 @@ settles('kept', 1, 'all nodes have it');
 kill 'STOP', $c->query(2, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'");
 $session = $c->session(2);
 $session->send('DROP DATABASE kept');
-ok(MtmCluster::poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'CheckpointStart'") }), 'DROP DATABASE waits');
+ok(MtmCluster::poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'CheckpointStart'") }), 'DROP DATABASE waits');
 is(($c->try(2, 'CREATE TABLE meanwhile ()'))[1], '', 'other transactions do not');
 $c->kill(2);
 $c->start(2);
@@ -80,7 +80,7 @@ $c->query(3, 'CREATE DATABASE shop');
 $shop->query(3, "CREATE TABLE notes AS SELECT 'local'");
 $c->query(1, "SELECT mtm.set_new_databases('replicated')");
 $c->stop(3);
-$c->wait_online(60, 1, 2);
+$c->wait_online(1, 2);
 $c->query(1, 'CREATE DATABASE shop');
 $shop->query(1, 'CREATE TABLE goods (id serial PRIMARY KEY)');
 $shop->query($_, 'INSERT INTO goods DEFAULT VALUES') for 1, 2;
@@ -101,7 +101,7 @@ $postgres->query(3, 'CREATE TABLE jobs ()');
 $c->compare_nodes;
 $c->skip_comparison('node 3 leaves');
 $c->stop($_) for 1, 2;
-MtmCluster::poll_until(60, sub { $c->status_of(3) eq 'isolated' });
+MtmCluster::poll_until(sub { $c->status_of(3) eq 'isolated' });
 like(($shop->try(3, 'SELECT 1'))[1], qr/accepts no sessions/, 'it admits nobody to a replicated database');
 is($postgres->query(3, 'SELECT 1'), 1, 'except to postgres');
 like(($postgres->try(3, $_))[1], qr/^57P03/, "where it refuses $_") for 'TABLE jobs', 'DROP DATABASE shop', 'CREATE DATABASE alone';

@@ -61,7 +61,7 @@ for my $node (($c->nodes) x 2)
 {
 	my $copy = $c->in_database('copy');
 	$c->query($node, 'CREATE DATABASE busy TEMPLATE old');
-	MtmCluster::poll_until(60, sub { $busy->query($node, 'SELECT count(*) > 5 FROM events') eq 't' }) or die 'no load';
+	MtmCluster::poll_until(sub { $busy->query($node, 'SELECT count(*) > 5 FROM events') eq 't' }) or die 'no load';
 	is(($c->try($node, 'CREATE DATABASE copy TEMPLATE busy'))[1], '', "node $node copies a busy database");
 	$copy->everywhere_is('TABLE events ORDER BY 1', $copy->query($node, 'TABLE events ORDER BY 1'), 'the copies are equal');
 	is(($c->try($node, 'DROP DATABASE busy (FORCE)'))[1], '', 'and drops it');
@@ -79,7 +79,7 @@ $c->wait_until_waits($session, "wait_event = 'relation'");
 $old->query(2, 'INSERT INTO events VALUES (0)');
 $c->sync;
 $blocker->query('COMMIT');
-is($session->received_state(90), '', 'DROP DATABASE is repeated after a write has overtaken it');
+is($session->received_state, '', 'DROP DATABASE is repeated after a write has overtaken it');
 $c->everywhere_is("SELECT count(*) FROM pg_database WHERE datname = 'old'", 0, 'on all nodes');
 
 done_testing();

@@ -31,7 +31,7 @@ my $findings = 'SELECT subject, odd_nodes FROM mtm.unresolved_differences()';
 becomes($c, 2, $findings, 'database "copy"|{3}', 'the copy has inherited the damage');
 $c->stop;
 $c->start;
-ok($c->wait_online(60), 'after a restart of all nodes');
+ok($c->wait_online, 'after a restart of all nodes');
 is($c->in_database('copy')->query(2, $findings), 'public.t|{3}', 'the finding still belongs to its database');
 
 my $before = $c->query(1, 'SELECT now()');

@@ -70,7 +70,7 @@ sub await_status
 {
 	my ($name, $machine, $condition) = @_;
 	my @result;
-	return ok(wait_for(240, sub { sleep 1; $condition->(@result = mtm('status', '-d', uri($machine))) }), $name) || die $result[1];
+	return ok(poll_until(sub { sleep 1; $condition->(@result = mtm('status', '-d', uri($machine))) }, 2 * $TIMEOUT), $name) || die $result[1];
 }
 
 sub await_health
@@ -86,7 +86,7 @@ sub destroy
 {
 	my (@machines) = @_;
 	kill 'QUIT', map { slurp("$top/$_/postmaster.pid") =~ /^(\d+)/ } @machines;
-	wait_for(60, sub { !grep { -e "$top/$_/postmaster.pid" } @machines }) or die 'a server does not stop';
+	poll_until(sub { !grep { -e "$top/$_/postmaster.pid" } @machines }) or die 'a server does not stop';
 	return remove_tree(map { ("$top/$_", "$top/$_.mtm") } @machines);
 }
 
@@ -111,7 +111,7 @@ sub start_writer
 	for (my $n = 1; !$stopping; $n++)
 	{
 		my ($database, $started) = ($databases[ $n % 2 ], time);
-		my $failed = system('timeout', 60, pg_program('psql'), '-Xq', '-c', "INSERT INTO orders (n) VALUES ($n)", pooled('session') . " user=app dbname=$database");
+		my $failed = system('timeout', $TIMEOUT, pg_program('psql'), '-Xq', '-c', "INSERT INTO orders (n) VALUES ($n)", pooled('session') . " user=app dbname=$database");
 		print $log "$database $n $started ", $failed ? '' : time, "\n";
 		sleep 0.2;
 	}
@@ -121,7 +121,7 @@ sub start_writer
 sub await_writes
 {
 	my $since = time;
-	return wait_for(180, sub { (grep { $_->[2] > $since && $_->[3] } attempts()) >= 10 }) || die 'no writes: ' . slurp("$top/writer.log");
+	return poll_until(sub { (grep { $_->[2] > $since && $_->[3] } attempts()) >= 10 }) || die 'no writes: ' . slurp("$top/writer.log");
 }
 
 # Both conditions get the times at which a row was sent and acknowledged
@@ -180,7 +180,7 @@ for my $mode (sort keys %pool)
 	# each has its own PID file and log
 	system('unshare', '-m', 'sh', '-ec', "for d in run log; do mount -t tmpfs none /var/\$d/postgresql; done; \"\$@\" > $top/$mode.log 2>&1 &",
 		'sh', @as_owner, '/usr/sbin/pgbouncer', "$top/$mode.ini");
-	wait_for(60, sub { (psql(pooled($mode) . ' user=app dbname=shop', 'SELECT'))[0] == 0 }) or die slurp("$top/$mode.log");
+	poll_until(sub { (psql(pooled($mode) . ' user=app dbname=shop', 'SELECT'))[0] == 0 }) or die slurp("$top/$mode.log");
 }
 my $writer = start_writer();
 await_writes();
@@ -199,7 +199,7 @@ my $answers = join '', <$client>;
 like($answers, qr/\A(INSERT 0 1\n)+\z/, 'a client that stayed connected got no error');
 is(psql_ok(uri(2), 'SELECT count(*) FROM orders WHERE n = 0'), $answers =~ tr/\n//, '... and its rows are there');
 is(scalar(grep { !$_->[3] } attempts()), 0, 'nor did the writer') or diag(slurp("$top/writer.log"));
-ok(wait_for(120, sub { (psql(uri($standby), 'SHOW max_connections'))[1] eq 150 }), 'the standby has taken the setting');
+ok(poll_until(sub { (psql(uri($standby), 'SHOW max_connections'))[1] eq 150 }), 'the standby has taken the setting');
 step('and still follows', $standby, qw(standby verify --dir), "$top/$standby");
 
 is(psql_ok(uri(2) . ' user=former', 'SELECT 1'), 1, 'a role can log in');
@@ -227,7 +227,7 @@ await_writes();
 my $received = time;
 psql_ok(uri(4) . " dbname=$_", 'SELECT count(*) FROM orders') for @databases;
 my $position = psql_ok(uri(4), 'SELECT pg_current_wal_insert_lsn()');
-wait_for(60, sub { psql_ok(uri($standby), "SELECT pg_last_wal_receive_lsn() >= '$position'") eq 't' }) or die 'the standby receives nothing';
+poll_until(sub { psql_ok(uri($standby), "SELECT pg_last_wal_receive_lsn() >= '$position'") eq 't' }) or die 'the standby receives nothing';
 $net->split_into([ 1 .. 4 ], [ 5 .. 8 ]);
 my $cut = time;
 await_writes();

@@ -23,18 +23,18 @@ $_->send(q{
 	ALTER TABLE t ADD w int;
 	INSERT INTO t (v) SELECT generate_series(1, 100);
 	VACUUM FULL t}) for @sessions;
-is(join('', map { ($_->receive(300))[1] } @sessions), '', 'all statements end');
+is(join('', map { ($_->receive(2 * $TIMEOUT))[1] } @sessions), '', 'all statements end');
 $_->everywhere_is("SELECT count(*), (SELECT count(*) FROM pg_index WHERE indrelid = 't'::regclass AND indisvalid) FROM t", '200|2',
 	'rows and indexes') for @databases;
 
 my $recommended = "SELECT remedy FROM mtm.problems() WHERE code = 'workers_evicted'";
-poll_until(120, sub { $_->query('UPDATE t SET v = v WHERE v = 1') for @sessions; $c->query(1, $recommended) });
+poll_until(sub { $_->query('UPDATE t SET v = v WHERE v = 1') for @sessions; $c->query(1, $recommended) });
 like($c->query(1, $recommended), qr/max_worker_processes to 48/, 'the status recommends more slots');
 
 my $blocker = $databases[0]->session(2);
 $blocker->query('BEGIN; UPDATE t SET v = v');
 $sessions[0]->send('CREATE INDEX CONCURRENTLY ON t (w)');
-poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE backend_type ~ 'builder' AND wait_event_type = 'Lock'") })
+poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE backend_type ~ 'builder' AND wait_event_type = 'Lock'") })
 	or timed_out('the builder does not wait');
 is($sessions[3]->state('CREATE INDEX CONCURRENTLY ON t (w)'), '', 'a waiting builder gives its slot to another database');
 $blocker->query('ROLLBACK');

@@ -47,7 +47,7 @@ for my $step (1 .. 1500)
 	$node{$_}->send('SELECT buy(' . int($step / 5 + rand 4) . ", '$kind{$_}')") for $c->nodes;
 	for ($c->nodes)
 	{
-		my $state = $node{$_}->received_state(60);
+		my $state = $node{$_}->received_state;
 		$states{$state}++;
 		$acknowledged{ $kind{$_} }++ if $state =~ /^0*$/;
 	}

@@ -19,7 +19,7 @@ for my $kind ([ nodes => 3 ], [ referee => 1 ])
 	create_slow_table($c);
 	set_apply_cost($c, 3600, 2);
 	$c->query(1, 'INSERT INTO item VALUES (0)');
-	ok(poll_until(60, sub { $c->log(2) =~ /exceeded multimaster.trigger_timeout/ }), "@$kind: the trigger is canceled");
+	ok(poll_until(sub { $c->log(2) =~ /exceeded multimaster.trigger_timeout/ }), "@$kind: the trigger is canceled");
 	in_time($departures->(), '<=', 0, 'and its node has stayed online');
 	$c->everywhere_is('SELECT count(*) FROM item', 1, 'the row is stored');
 
@@ -28,9 +28,9 @@ for my $kind ([ nodes => 3 ], [ referee => 1 ])
 		set_apply_cost($c, 3, 2);
 		$c->query(2, 'SELECT mtm.clear_apply_failures()');
 		$c->script(1, join '', map { "INSERT INTO item VALUES ($_);\n" } 1 .. 10);
-		ok(poll_until(60, $departures), 'a node with a trigger that is always slow is left behind');
+		ok(poll_until($departures), 'a node with a trigger that is always slow is left behind');
 		set_apply_cost($c, 0, 2);
-		$c->wait_online(60);
+		$c->wait_online;
 		$c->everywhere_is('SELECT count(*) FROM item', 11, 'and returns with all rows');
 	}
 	$c->destroy;

@@ -68,7 +68,7 @@ sub reach
 {
 	my ($node, $session, $workload) = @_;
 	my ($pid, $statement, $query);
-	poll_until(60, sub {
+	poll_until(sub {
 		return 1 if $query && ($pid = inject($c, $node, '', 'show'));
 		return 0 if $query && ($session->is_busy || ask($node, $query) ne $workload->[2]);
 		return 1 if $query && ($pid = inject($c, $node, '', 'show'));
@@ -102,31 +102,31 @@ sub visit
 	my ($pid, $query) = reach($node, $session, $workloads{$kind});
 	if ($action eq 'wait')
 	{
-		ok(poll_until(30, sub { is_explained($node, $pid, $session) }), "$name: the wait is explained")
+		ok(poll_until(sub { is_explained($node, $pid, $session) }), "$name: the wait is explained")
 		  or diag(map { ask($_, 'SELECT text FROM mtm.problems(); TABLE mtm.waits') . "\n" } $c->nodes);
 		inject($c, $node, '', 'off');
 	}
 	elsif ($action eq 'kill')
 	{
 		kill 'KILL', $pid;
-		poll_until(60, sub { ask($node, "SELECT inject('', 'show')") eq '0' }) or timed_out("$name: the server does not restart");
+		poll_until(sub { ask($node, "SELECT inject('', 'show')") eq '0' }) or timed_out("$name: the server does not restart");
 	}
 
 	my (undef, $error) = $session->receive;
 	# Only a statement that needs the failed process may fail with it.
 	is($error, '', "$name: the client succeeds") if $action eq 'wait' || ($node != $ORIGIN && $point !~ /^(proxy|build)/);
-	ok($c->wait_online(60), "$name: all nodes are online") or die ask($node, 'SELECT status_text FROM mtm.status()');
-	poll_until(60, sub { all { ($c->try($_, 'INSERT INTO small VALUES (1)'))[1] eq '' } $c->nodes }) or die "$name: a node cannot commit";
+	ok($c->wait_online, "$name: all nodes are online") or die ask($node, 'SELECT status_text FROM mtm.status()');
+	poll_until(sub { all { ($c->try($_, 'INSERT INTO small VALUES (1)'))[1] eq '' } $c->nodes }) or die "$name: a node cannot commit";
 	$c->sync;
 
 	my $allowed = $error eq '' ? qr/^$whole$/ : $error =~ /^(08007|lost)/ ? qr/^($whole|0 0 0)$/ : qr/^0 0 0$/;
 	# slots and the files of databases follow the log with a delay
-	poll_until(60, sub { effects($query) =~ $allowed }) if $kind eq 'slot' || $kind eq 'dropdb';
+	poll_until(sub { effects($query) =~ $allowed }) if $kind eq 'slot' || $kind eq 'dropdb';
 	like(effects($query), $allowed, "$name: the nodes have what the client was told") or diag($error);
 
 	$c->query(2, "COMMIT PREPARED '$_'") for split /\n/, $c->query(2, 'SELECT gid FROM pg_prepared_xacts');
 	$c->query(2, 'SELECT pg_drop_replication_slot(slot_name) FROM mtm.slots') if $kind eq 'slot';
-	$c->query(2, "SET lock_timeout = '30s'; TRUNCATE t, small") if $kind ne 'row';
+	$c->query(2, "SET lock_timeout = '$TIMEOUT s'; TRUNCATE t, small") if $kind ne 'row';
 	$c->sync;
 	return;
 }

@@ -43,11 +43,11 @@ my $verify = "sslmode=verify-ca sslrootcert=$top/root.crt";
 my $source = $c->uri(1) . " $verify";
 psql_ok($c->uri(1), "ALTER SYSTEM SET ssl_cert_file = '$top/source.chain'", "ALTER SYSTEM SET ssl_key_file = '$top/source.key'",
 	'ALTER SYSTEM SET ssl = on', 'SELECT pg_reload_conf()');
-poll_until(60, sub { (psql($source, 'SELECT 1'))[0] == 0 }) or die 'TLS is not enabled';
+poll_until(sub { (psql($source, 'SELECT 1'))[0] == 0 }) or die 'TLS is not enabled';
 psql_ok($source, 'CREATE TABLE t (id int PRIMARY KEY)');
 my $link = $c->home->uri(1) . " $verify";
 psql_ok($link, "SELECT mtm.alter_node(1, \$\$$link\$\$)");
-$c->wait_online(60) or die 'the nodes do not reconnect';
+$c->wait_online or die 'the nodes do not reconnect';
 
 my @add = ('node', 'add', '--from', $source, '--dir', "$top/new", '--host', '127.0.0.2', '--port', $port, '--key', "$top/added.key");
 mtm_is('a certificate without its chain is refused', 2, qr/added.crt cannot be verified with the CA/, @add, '--cert', "$top/added.crt");
@@ -56,6 +56,6 @@ mtm_ok('with the chain it is accepted, although it names another host', @add, '-
 
 like($c->query(1, 'SELECT conninfo FROM mtm.nodes() WHERE id = 3'), qr/verify-ca/, 'the other nodes verify the new one');
 psql_ok("host=127.0.0.2 port=$port user=postgres dbname=mydb $verify", 'INSERT INTO t VALUES (3)');
-ok(poll_until(60, sub { $c->query(1, 'TABLE t') eq '3' }), 'a client that trusts only the root writes through the new node');
+ok(poll_until(sub { $c->query(1, 'TABLE t') eq '3' }), 'a client that trusts only the root writes through the new node');
 
 done_testing();

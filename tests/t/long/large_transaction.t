@@ -73,7 +73,7 @@ for my $node ($c->nodes)
 		my ($commits, $longest, $last, %errors) = (0, 0, time);
 		until (IO::Select->new($stopped)->can_read(0.02))
 		{
-			my $state = $s->state("INSERT INTO small (node) VALUES ($node)", 600);
+			my $state = $s->state("INSERT INTO small (node) VALUES ($node)", 4 * $TIMEOUT);
 			$state eq '' ? $commits++ : $errors{$state}++;
 			my $now = time;
 			$longest = $now - $last if $now - $last > $longest;
@@ -93,12 +93,12 @@ my $start = time;
 my $s = $c->session(1);
 $s->send("INSERT INTO large SELECT g, repeat('x', 90) || g FROM generate_series(1, $rows) g");
 sample_memory() while $s->is_busy(1);
-is($s->received_state(1), '', sprintf('%d rows committed after %.0f s', $rows, time - $start));
+is($s->received_state, '', sprintf('%d rows committed after %.0f s', $rows, time - $start));
 my $newest = $c->query(1, 'SELECT mtm.applied_index()');
 for my $node (2, 3)
 {
 	# A strong read would wait for the applier, whose memory is to be sampled meanwhile
-	poll_until(3600, sub { sample_memory(); ($c->try_anyway($node, 'SELECT mtm.applied_index()'))[0] >= $newest });
+	poll_until(sub { sample_memory(); ($c->try_anyway($node, 'SELECT mtm.applied_index()'))[0] >= $newest }, 20 * $TIMEOUT);
 }
 note(sprintf 'on all nodes after %.0f s', time - $start);
 

@@ -22,9 +22,9 @@ $long->query('BEGIN; DELETE FROM job');
 my $inserter = $c->session(2);
 $inserter->send('DO $$ DECLARE n int := 0; BEGIN WHILE EXISTS (SELECT FROM event WHERE id = 1) LOOP
 	n := n - 1; INSERT INTO event VALUES (n); COMMIT; END LOOP; END $$');
-ok(poll_until(60, sub { $c->query(1, 'SELECT count(*) FROM event WHERE id = -1') }), 'another node is inserting');
+ok(poll_until(sub { $c->query(1, 'SELECT count(*) FROM event WHERE id = -1') }), 'another node is inserting');
 is(($c->try(1, 'DELETE FROM event WHERE id > 0'))[1], '', 'the purge commits at the first attempt');
-is($inserter->received_state(120), '', 'and no insert has failed');
+is($inserter->received_state, '', 'and no insert has failed');
 $inserter->close;
 
 for my $part (1 .. 12)

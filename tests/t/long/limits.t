@@ -128,7 +128,7 @@ for my $i (0 .. $#writers)
 $_->send('COMMIT') for @writers;
 is(join('', map { ($_->receive)[1] } @writers), '', '17 large transactions commit at once');
 $c->start(3);
-ok($c->wait_online(60), 'all nodes are online');
+ok($c->wait_online, 'all nodes are online');
 like_stock('also on the node that caught up', 'a', 'doc');
 $_->close for @writers, $session;
 $c->destroy;

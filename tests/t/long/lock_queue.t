@@ -51,7 +51,7 @@ for my $level (@ARGV ? @ARGV : ('strict', 'relaxed'))
 	{
 		open $pgbench{$node}, '-|', pg_program('pgbench'), qw(-n -t 1 -c), $clients{$node}, '-f', "$c->{dir}/update.sql",
 			'--max-tries', $level eq 'strict' ? 1 : 100_000, $c->uri($node) or die "pgbench: $!";
-		poll_until(300, sub { sleep 1; $waiting->($node) == $clients{$node} }) or timed_out("the sessions of node $node do not wait");
+		poll_until(sub { sleep 1; $waiting->($node) == $clients{$node} }, 2 * $TIMEOUT) or timed_out("the sessions of node $node do not wait");
 	}
 
 	my @workers = map { $c->worker_pid($_, 'consensus') } $c->nodes;

@@ -66,7 +66,7 @@ sub write_rows
 sub writer
 {
 	my $writer;
-	poll_until(90, sub { ($writer) = grep { ($c->try($_, 'SELECT mtm.is_writer()'))[0] eq 't' } $c->nodes }) or die 'no writer';
+	poll_until(sub { ($writer) = grep { ($c->try($_, 'SELECT mtm.is_writer()'))[0] eq 't' } $c->nodes }) or die 'no writer';
 	return $writer;
 }
 
@@ -79,7 +79,7 @@ for my $node (grep { $c->query($_, "SELECT current_setting('output_plugin_librar
 my $schema = 'CREATE TABLE outgoing (n int); CREATE TABLE incoming (n int); CREATE TABLE marks (mark int)';
 $outside->query("$schema; CREATE PUBLICATION inward FOR TABLE incoming");
 $c->query(1, "$schema; CREATE PUBLICATION outward FOR TABLE outgoing, marks");
-poll_until(60, sub { eval { psql_ok($front, 'SELECT 1') } }) or die 'HAProxy has no writer';
+poll_until(sub { eval { psql_ok($front, 'SELECT 1') } }) or die 'HAProxy has no writer';
 psql_ok($front, map { "SELECT pg_create_logical_replication_slot($_)" } "'json', 'wal2json'", "'jdbc', 'test_decoding'");
 
 for my $node ($c->nodes)
@@ -100,8 +100,8 @@ my $mark = 0;
 sub subscriber_follows
 {
 	my ($node) = @_;
-	return poll_until(90, sub { ($c->try($node, 'INSERT INTO marks VALUES (' . ++$mark . ')'))[1] eq '' })
-		&& poll_until(120, sub { $outside->query("SELECT count(*) FROM marks WHERE mark = $mark") });
+	return poll_until(sub { ($c->try($node, 'INSERT INTO marks VALUES (' . ++$mark . ')'))[1] eq '' })
+		&& poll_until(sub { $outside->query("SELECT count(*) FROM marks WHERE mark = $mark") });
 }
 
 ok(subscriber_follows(1), 'the subscriber starts');
@@ -129,7 +129,7 @@ for my $fault (1 .. $FAULTS)
 	if ($kind eq 'switchover') { $c->mtm('node', 'undrain', $victim); }
 	elsif ($kind eq 'kill') { $c->start($victim); }
 	else { $c->kill($victim, 'CONT'); }
-	$c->wait_online(120) or die "node $victim does not return";
+	$c->wait_online or die "node $victim does not return";
 	sleep max(0, $began + $SECONDS_APART - time);
 }
 @delays = sort { $a <=> $b } @delays;
@@ -142,7 +142,7 @@ sub receives
 {
 	my ($who, $expected, $may_repeat, $read) = @_;
 	my (%count, @missing);
-	poll_until(120, sub {
+	poll_until(sub {
 		sleep 1;
 		%count = ();
 		$count{$_}++ for $read->();

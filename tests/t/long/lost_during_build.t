@@ -14,7 +14,7 @@ my $c = MtmCluster->new(set => [ 'max_prepared_transactions=2', 'multimaster.hea
 sub await_state
 {
 	my ($node, $state) = @_;
-	poll_until(60, sub { $c->query($node, "SELECT count(*) FROM mtm.builds WHERE state = '$state'") }) or timed_out("nothing is $state on node $node");
+	poll_until(sub { $c->query($node, "SELECT count(*) FROM mtm.builds WHERE state = '$state'") }) or timed_out("nothing is $state on node $node");
 	return;
 }
 
@@ -28,7 +28,7 @@ my ($ddl, $old) = map { $c->session($_) } 1, 3;
 $old->query('BEGIN; UPDATE t SET v = 2');
 $ddl->send('CREATE INDEX CONCURRENTLY by_v ON t (v)');
 await_state(2, 'built');
-poll_until(60, sub { $c->query(3, q{SELECT count(*) FROM pg_stat_activity WHERE query ^@ 'SELECT mtm.build_state('}) })
+poll_until(sub { $c->query(3, q{SELECT count(*) FROM pg_stat_activity WHERE query ^@ 'SELECT mtm.build_state('}) })
 	or timed_out('node 1 does not ask node 3');
 $old->query("PREPARE TRANSACTION 'hot'");
 $c->while_away(3, 'down', sub {
@@ -47,11 +47,11 @@ $ddl->send('REINDEX TABLE CONCURRENTLY t');
 await_state(3, 'running');
 my $consensus = $c->worker_pid(3, 'consensus');
 kill 'STOP', $consensus;
-is($ddl->received_state(60), '', 'REINDEX ends');
+is($ddl->received_state, '', 'REINDEX ends');
 like($ddl->{answer}, qr/node 3 stopped before it was done/, 'with a warning');
 kill 'CONT', $consensus;
 $_->close for $ddl, $old;
-ok($c->wait_online(60), 'the node returns');
+ok($c->wait_online, 'the node returns');
 $c->destroy;
 
 # --- an asynchronous cluster needs all nodes
@@ -65,9 +65,9 @@ $ddl->query("SET multimaster.ddl_timeout = '10s'");
 $ddl->send('CREATE INDEX CONCURRENTLY by_v ON t (v)');
 await_state(2, 'running');
 $c->kill(2);
-like(($ddl->receive(60))[1], qr/^55000: index "by_v" could not be built on node 2/, 'the build fails after ddl_timeout');
+like(($ddl->receive)[1], qr/^55000: index "by_v" could not be built on node 2/, 'the build fails after ddl_timeout');
 $c->start(2);
-ok($c->wait_online(60), 'the node returns');
+ok($c->wait_online, 'the node returns');
 await_state(2, 'failed');
 is($ddl->state('REINDEX INDEX CONCURRENTLY by_v'), '', 'then it can be completed');
 

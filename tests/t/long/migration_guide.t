@@ -40,7 +40,7 @@ sub shell
 {
 	my ($script) = @_;
 	my $path = "$srv:" . dirname(pg_program('psql')) . ':/usr/bin:/bin';
-	return run_as_server('env', "PATH=$path", 'timeout', 180, 'bash', '-eo', 'pipefail', '-c', "cd $srv\n$script");
+	return run_as_server('env', "PATH=$path", 'timeout', $TIMEOUT, 'bash', '-eo', 'pipefail', '-c', "cd $srv\n$script");
 }
 
 # --- migrate.md ---
@@ -93,7 +93,7 @@ mtm_ok('the nodes are the same', 'cluster', 'verify', '-d', $first);
 stop('node2');
 $new->stop;
 shell(example($_)) for 'recovery.signal', 'pg_ctl';
-ok(wait_for(60, sub { (psql($first, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }), 'recovery ends');
+ok(poll_until(sub { (psql($first, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }), 'recovery ends');
 psql_ok($first, split /\n/, example('RESET restore_command'));
 like(shell(example('mtm cluster create')), qr/node 1 is online/, 'the restored server becomes a cluster');
 is(psql_ok($first, $rows), $expected, 'with the rows of the target time');

@@ -125,7 +125,7 @@ sub start_writer
 		eval { write_rows($number, $uris->{ $writer->{node} }, $writer->{log}); 1 } or print STDERR $@;
 		POSIX::_exit(0);
 	}
-	poll_until(60, sub { -s "$writer->{log}" }) or timed_out("writer $number does not start");
+	poll_until(sub { -s "$writer->{log}" }) or timed_out("writer $number does not start");
 	return $writer;
 }
 
@@ -133,7 +133,7 @@ sub stop_writer
 {
 	my ($writer) = @_;
 	kill 'TERM', $writer->{pid};
-	poll_until(60, sub { waitpid $writer->{pid}, POSIX::WNOHANG }) or timed_out("a writer on node $writer->{node} hangs");
+	poll_until(sub { waitpid $writer->{pid}, POSIX::WNOHANG }) or timed_out("a writer on node $writer->{node} hangs");
 	return map {
 		my %transaction = (%$writer{qw(node own)});
 		@transaction{qw(time kind id error)} = split /\t/, $_, -1;
@@ -191,7 +191,7 @@ sub catch_up
 	my ($mode, $sessions, $from, @nodes) = @_;
 	return if $mode eq 'stock' || $mode eq 'strict';
 	my $position = $sessions->{$from}->query($mode eq 'async' ? 'SELECT mtm.journal_position()' : 'SELECT mtm.applied_index()');
-	my $wait = $mode eq 'async' ? "mtm.wait_for_node($from, $position, '50 s')" : "mtm.wait_for($position, '50 s')";
+	my $wait = $mode eq 'async' ? "mtm.wait_for_node($from, $position, '$TIMEOUT s')" : "mtm.wait_for($position, '$TIMEOUT s')";
 	$sessions->{$_}->query("SELECT $wait") eq 't' or die "node $_ does not catch up with node $from\n" for @nodes;
 	return;
 }

@@ -37,7 +37,7 @@ sub await
 {
 	my ($what, $condition) = @_;
 	my @exited;
-	my $met = wait_for(150, sub { (@exited = grep { waitpid $pid{$_}, POSIX::WNOHANG } keys %pid) || $condition->() });
+	my $met = poll_until(sub { (@exited = grep { waitpid $pid{$_}, POSIX::WNOHANG } keys %pid) || $condition->() });
 	return pass($what) if $met && !@exited;
 	diag("--- node $_\n", substr(output($_), -3000)) for sort keys %pid;
 	delete @pid{@exited};
@@ -154,7 +154,7 @@ if ($part ne 'volumes')
 	overwrite("$top/init/$_", 'nonsense') for '2.sql', 'README';
 	$rows = 0;
 	start($_) for 1 .. 3;
-	wait_for(150, sub { output(1) =~ /2\.sql failed/ }) or die output(1);
+	poll_until(sub { output(1) =~ /2\.sql failed/ }) or die output(1);
 	is(stop(1, 0) >> 8, 2, 'a failing script stops the creation');
 	overwrite("$top/init/2.sql", 'INSERT INTO seed VALUES (7)');
 	start(1);
@@ -204,7 +204,7 @@ if ($part ne 'volumes')
 			start(3);
 			await_output(3, qr/^starting PostgreSQL/m);
 			start($_) for 1, 2;
-			wait_for(150, sub { output(3) =~ /shutting down, to join again/ }) or die output(3);
+			poll_until(sub { output(3) =~ /shutting down, to join again/ }) or die output(3);
 			is(stop(3, 0), 0, 'a node that learns late that it was dropped shuts down');
 		}
 		if ($volume eq 'retained')

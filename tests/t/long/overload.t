@@ -46,7 +46,7 @@ my $killed = time;
 $c->kill(1, 'KILL');
 for my $node (2, 3)
 {
-	ok(poll_until(120, sub { ($c->try($node, "INSERT INTO item VALUES ($node) ON CONFLICT (id) DO UPDATE SET body = ''"))[1] eq '' }),
+	ok(poll_until(sub { ($c->try($node, "INSERT INTO item VALUES ($node) ON CONFLICT (id) DO UPDATE SET body = ''"))[1] eq '' }),
 		"node $node commits");
 	in_time(time - $killed, '<', 3 * $MAX_LAG, sprintf('... %.1f s after the kill', time - $killed));
 }
@@ -61,7 +61,7 @@ note(sprintf '%d commits; per second: least %d, median %d, most %d; longest gap 
 cmp_ok(scalar @times, '>', $CAPACITY * $SECONDS / 2, 'the writers were not starved');
 
 $c->start(1);
-ok($c->wait_online(120), 'the writer comes back');
+ok($c->wait_online, 'the writer comes back');
 $c->sync;
 is(missing_rows($c, $_, $acknowledged), 0, "node $_ has every acknowledged row") for $c->nodes;
 cmp_ok($c->query(1, 'SELECT count(*) FROM item WHERE id > 3'), '<=', @times + $CLIENTS, 'and no more than were in flight');

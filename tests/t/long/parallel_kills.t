@@ -127,7 +127,7 @@ for my $case ([qw(single replica)], [qw(random replica)], [qw(random logical)], 
 	}
 
 	my $total = sum0(map { acknowledged($_) } @clients);
-	$c->wait_online(120) or timed_out('node 3 does not catch up');
+	$c->wait_online or timed_out('node 3 does not catch up');
 	cmp_ok($signals, '>', 0, "$name: $signals workers were signaled");
 	is($broken, 0, "$name: none of " . @snapshots . ' snapshots has a gap or part of a transaction');
 	is(out_of_order(@snapshots), 0, "$name: all are prefixes of one order");
@@ -143,16 +143,16 @@ for my $case ([qw(single replica)], [qw(random replica)], [qw(random logical)], 
 my $c = create_cluster('multimaster.debug_parallel_apply=single', 'multimaster.apply_error_timeout=1');
 my $updates = 0;
 my @workers;
-poll_until(60, sub {
+poll_until(sub {
 	$c->query(1, 'UPDATE counter SET n = ' . ++$updates . ' WHERE id = 1');
 	@workers = split /\n/, $c->query(3, 'SELECT pid FROM mtm.apply_workers WHERE EXISTS (SELECT FROM mtm.apply_workers WHERE commits > 0)');
 }) or timed_out('no worker starts');
 $c->sync;
 kill 'STOP', @workers;
 $c->query(1, 'UPDATE counter SET n = n + 1 WHERE id = 1');
-ok(poll_until(60, sub { $c->status_of(3) eq 'stuck' }), 'a node with a frozen worker is reported as stuck');
+ok(poll_until(sub { $c->status_of(3) eq 'stuck' }), 'a node with a frozen worker is reported as stuck');
 kill 'CONT', @workers;
-ok($c->wait_online(60), 'it is online again when the worker continues');
+ok($c->wait_online, 'it is online again when the worker continues');
 $c->everywhere_is('SELECT n FROM counter WHERE id = 1', $updates + 1, 'and has the update');
 
 done_testing;

@@ -33,7 +33,7 @@ $subscriber->append_conf(settings('migrate.md'));
 $subscriber->restart;
 psql_ok($source->uri('shop'), "SELECT cron.schedule('* * * * *', 'INSERT INTO runs DEFAULT VALUES')", 'CREATE PUBLICATION p FOR ALL TABLES');
 psql_ok($subscriber->uri('shop'), "CREATE SUBSCRIPTION s CONNECTION '" . $source->uri('shop') . "' PUBLICATION p");
-ok(wait_for(60, sub { psql_ok($subscriber->uri('shop'), 'SELECT count(*) FROM cron.job') }), 'the job is copied');
+ok(poll_until(sub { psql_ok($subscriber->uri('shop'), 'SELECT count(*) FROM cron.job') }), 'the job is copied');
 $subscriber->restart;    # would make the scheduler read it
 
 run_as_server('rm', '-r', $copy->{data});
@@ -42,14 +42,14 @@ $copy->append_conf("port = $copy->{port}", settings('backup.md'));
 $copy->start;
 
 my $before = runs_on($source, $source);
-ok(wait_for(150, sub { sleep 2; runs_on($subscriber, $source) >= $before + 2 }), "the source's runs are replicated");
+ok(poll_until(sub { sleep 2; runs_on($subscriber, $source) >= $before + 2 }), "the source's runs are replicated");
 is(runs_on($subscriber, $subscriber), 0, 'the subscriber runs no job');
 is(runs_on($copy, $copy), 0, 'nor does the copy');
 
 ok(listening(), 'the source has an HTTP endpoint');
 psql_ok($subscriber->uri('shop'), 'DROP SUBSCRIPTION s');
 $source->stop;
-ok(!wait_for(15, \&listening), 'the copy does not take over its port');
+ok(!happens_within(15, \&listening), 'the copy does not take over its port');
 $_->stop for $subscriber, $copy;
 
 # --- jobs.md ---
@@ -70,7 +70,7 @@ sub next_round
 	{
 		my $sql = "SELECT count(*) >= (SELECT count(*) FROM cron.job) AND bool_and(status = 'succeeded')
 			AND now() > '$minute'::timestamptz + '3 s' FROM cron.job_run_details WHERE start_time >= '$minute'";
-		wait_for(100, sub { sleep 1; $c->query($node, $sql) eq 't' })
+		poll_until(sub { sleep 1; $c->query($node, $sql) eq 't' })
 		  or die "node $node has not run its jobs:\n", $c->query($node, 'TABLE cron.job_run_details'), $c->log($node);
 	}
 	return $c->query($nodes[0], "SELECT string_agg(node::text, ',') FROM purges WHERE at >= '$minute'");
@@ -80,7 +80,7 @@ sub writer
 {
 	my (@nodes) = @_;
 	my $writer;
-	poll_until(60, sub { ($writer) = grep { (($c->try_anyway($_, 'SELECT mtm.is_writer()'))[0] // '') eq 't' } @nodes }) or die 'no writer';
+	poll_until(sub { ($writer) = grep { (($c->try_anyway($_, 'SELECT mtm.is_writer()'))[0] // '') eq 't' } @nodes }) or die 'no writer';
 	return $writer;
 }
 
@@ -106,7 +106,7 @@ my $writer = writer(2, 3);
 is(next_round(2, 3), $writer, 'after a crash, only the new writer does');
 
 $c->start(1);
-ok($c->wait_online(60), 'the node returns');
+ok($c->wait_online, 'the node returns');
 psql_ok($c->uri(1), example('DELETE FROM'));
 is(next_round(1 .. 3), '', 'a job that was deleted through another node no longer runs');
 is($c->query(1, 'SELECT max(n) FROM (SELECT count(*) AS n FROM bills GROUP BY day) days'), 1, 'each day was billed once');

@@ -46,7 +46,7 @@ sub write_and_archive
 {
 	$c->query(1, "INSERT INTO orders SELECT generate_series($rows + 1, $rows + 1000)");
 	my $last = $c->query(1, 'SELECT pg_walfile_name(pg_switch_wal())');
-	poll_until(120, sub { $c->query(1, "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver") eq 't' }) or die "$last is not archived";
+	poll_until(sub { $c->query(1, "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver") eq 't' }) or die "$last is not archived";
 	return $rows += 1000;
 }
 
@@ -55,7 +55,7 @@ sub restored_rows
 	my ($stanza) = @_;
 	shell("rm -rf restored; pgbackrest --config=$top/backrest.conf --stanza=$stanza --pg1-path=$top/restored restore");
 	run_as_server(pg_program('pg_ctl'), '-s', '-D', "$top/restored", '-l', "$top/restored.log", '-o', "-p $port -c archive_mode=off", 'start');
-	poll_until(120, sub { (psql(uri(0), 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die 'recovery does not end';
+	poll_until(sub { (psql(uri(0), 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die 'recovery does not end';
 	my $count = psql_ok(uri(0), 'SELECT count(*) FROM orders');
 	stop('restored');
 	return $count;

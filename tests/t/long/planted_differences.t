@@ -89,7 +89,7 @@ sub plant_rows
 	$c->stop(3);
 	copy("$c->{dir}/old", $file) or die $!;
 	$c->start(3);
-	$c->wait_online(60) or die 'node 3 did not come back';
+	$c->wait_online or die 'node 3 did not come back';
 
 	for my $id (1 .. 100)
 	{

@@ -17,7 +17,7 @@ sub is_writer { my ($node) = @_; return ($c->try_anyway($node, 'SELECT mtm.is_wr
 sub writer_becomes
 {
 	my ($pattern, $name, @nodes) = @_;
-	return ok(poll_until(90, sub { join(',', grep { is_writer($_) eq 't' } @nodes ? @nodes : $c->nodes) =~ /^$pattern$/ }), $name);
+	return ok(poll_until(sub { join(',', grep { is_writer($_) eq 't' } @nodes ? @nodes : $c->nodes) =~ /^$pattern$/ }), $name);
 }
 
 sub prefer
@@ -32,14 +32,14 @@ sub handovers { return scalar map { $c->log($_) =~ /because of multimaster.prefe
 $c->set_leader(1);
 writer_becomes(1, 'the leader is the only writer');
 $c->query(1, 'CREATE ROLE app');
-ok(poll_until(30, sub { psql_ok($c->uri(1), 'SET ROLE app', 'SELECT mtm.is_writer()') eq 't' }), 'any role can ask');
+ok(poll_until(sub { psql_ok($c->uri(1), 'SET ROLE app', 'SELECT mtm.is_writer()') eq 't' }), 'any role can ask');
 
 prefer(2, $c->nodes);
 writer_becomes(2, 'the role moves to the preferred node');
 is(psql_ok($c->uri(2), "SELECT mtm.set_service('draining')", 'SELECT mtm.is_writer()'), "active\nf", 'draining ends it at once');
 writer_becomes('[13]', 'another node takes over');
 my $before = handovers();
-ok(!wait_for(12, sub { handovers() > $before }), 'the role is not offered to a draining node');
+ok(!happens_within(12, sub { handovers() > $before }), 'the role is not offered to a draining node');
 $c->query(2, "SELECT mtm.set_service('active')");
 writer_becomes(2, 'it returns with the service');
 
@@ -52,11 +52,11 @@ $c->kill($_, 'CONT') for 1, 3;
 writer_becomes(2, 'and gets the role back');
 
 # Two nodes that prefer each other wait at least 5, 5, 10 and 10 seconds
-ok($c->wait_online(60), 'all nodes are online');
+ok($c->wait_online, 'all nodes are online');
 $before = handovers();
 my $start = time;
 prefer(3, 2);
-ok(wait_for(180, sub { handovers() >= $before + 4 }), 'settings that disagree move the role');
+ok(poll_until(sub { handovers() >= $before + 4 }), 'settings that disagree move the role');
 cmp_ok(time - $start, '>', 28, 'at growing intervals');
 prefer(0, $c->nodes);
 $c->destroy;

@@ -190,7 +190,7 @@ sub crash
 	$c->kill($node, 'KILL');
 	sleep rand 1;
 	$c->start($node);
-	$c->wait_online(60) or die "node $node does not come back\n";
+	$c->wait_online or die "node $node does not come back\n";
 	@sessions = open_sessions();
 	$crashes++;
 	return;

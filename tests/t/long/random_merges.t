@@ -110,7 +110,7 @@ sub settle
 		my @positions = map { $_->query('SELECT mtm.journal_position()') } @watchers;
 		for my $here ($c->nodes)
 		{
-			$watchers[ $here - 1 ]->query("SELECT mtm.wait_for_node($_, $positions[$_ - 1], '30 s')") eq 't' or return 0
+			$watchers[ $here - 1 ]->query("SELECT mtm.wait_for_node($_, $positions[$_ - 1], '$TIMEOUT s')") eq 't' or return 0
 				for grep { $_ != $here } $c->nodes;
 		}
 	}
@@ -148,7 +148,7 @@ is($wrong, '', "the same rows, and none without its parent, after each of $round
 # DDL is not published, and changes pad
 my $published = $rows =~ s/left\(md5\(pad\), 4\)/left(pad, 32)/gr;
 $c->query(1, 'INSERT INTO done DEFAULT VALUES');
-poll_until(60, sub { $stock->log =~ /ERROR/ || $subscriber->query('SELECT count(*) FROM done') });
+poll_until(sub { $stock->log =~ /ERROR/ || $subscriber->query('SELECT count(*) FROM done') });
 is($subscriber->query($published), $watchers[0]->query($published), 'the subscriber has them too');
 is(($stock->log =~ /(ERROR.*)/)[0] // '', '', 'and has had no error');
 $subscriber->query('DROP SUBSCRIPTION news');

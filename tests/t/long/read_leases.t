@@ -34,7 +34,7 @@ sub hang
 	my $probe = $c->session($node, setup => ['SET default_transaction_isolation = serializable']);
 
 	$worker = $c->worker_pid($node, 'consensus');
-	return poll_until(60, sub {
+	return poll_until(sub {
 		kill 'STOP', $worker;
 		$probe->send('SELECT 1 FROM mtm_append_0, mtm_append_1, mtm_append_2 LIMIT 1');
 		my $waits = $probe->is_busy(0.2);
@@ -75,7 +75,7 @@ sub check_history
 		$home->kill($node);
 		$home->wait_for_commits(30, @others);
 		$home->start($node);
-		$home->wait_online(60);
+		$home->wait_online;
 	}
 
 	$home->wait_for_commits(30);
@@ -86,7 +86,7 @@ sub check_history
 		$home->wait_for_commits(30);
 		$home->start('referee');
 		$home->query(1, "SELECT mtm.$_()") for 'drop_referee', 'add_referee';
-		ok($home->wait_online(60, 1, 2, 'referee'), 'the referee is dropped and added');
+		ok($home->wait_online(1, 2, 'referee'), 'the referee is dropped and added');
 	}
 	else
 	{

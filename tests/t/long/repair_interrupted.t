@@ -27,13 +27,13 @@ sub interrupt
 	my $before = $c->query(3, $saved);
 	my $pid = open(my $out, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', $mtm, qw(cluster repair t --yes -d), $c->uri(1))
 		or die "$mtm: $!";
-	poll_until(120, sub { $c->query(3, $saved) > $before }) or die 'the repair makes no progress';
+	poll_until(sub { $c->query(3, $saved) > $before }) or die 'the repair makes no progress';
 	kill $signal, $pid;
 	$c->kill($node) if $node;
 	note <$out>;
 	ok(!close $out, "SIG$signal ends the command with a failure");
 	$c->start($node) if $node;
-	$c->wait_online(60) or die 'the cluster did not recover';
+	$c->wait_online or die 'the cluster did not recover';
 	$c->sync;
 	return;
 }
@@ -60,10 +60,10 @@ for my $mode (qw(synchronous eventual))
 	{
 		change_alone($c, 1, 'DELETE FROM t WHERE id < 3');
 		$c->query(2, 'DELETE FROM t WHERE id = 1');
-		poll_until(60, sub { ($c->mtm(qw(node resume 1)))[0] == 8 }) or die 'node 1 was not quarantined';
+		poll_until(sub { ($c->mtm(qw(node resume 1)))[0] == 8 }) or die 'node 1 was not quarantined';
 		repair_ok($c, 'a quarantined node is repaired');
 		is(($c->mtm(qw(node resume 1)))[0], 0, 'the other databases are compared') if $c->is_standard;
-		ok($c->wait_online(60), 'and returns to service');
+		ok($c->wait_online, 'and returns to service');
 		$c->everywhere_is('SELECT min(id) FROM t', 2, 'with the row that it lacked');
 	}
 	$c->destroy;

@@ -36,9 +36,9 @@ sub reports
 	my ($name, $code, $text) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my ($exit, $said);
-	poll_until(60, sub { codes(get('/status')) eq $code });
+	poll_until(sub { codes(get('/status')) eq $code });
 	is(codes(get('/status')), $code, "$name: HTTP");
-	poll_until(30, sub { ($exit, $said) = $c->command('status', '--json', '-d', $c->uri(1)); $text ? $said =~ $text : $exit == 0 });
+	poll_until(sub { ($exit, $said) = $c->command('status', '--json', '-d', $c->uri(1)); $text ? $said =~ $text : $exit == 0 });
 	is("$exit " . codes($said), ($code ? 4 : 0) . " $code", "$name: mtm status") or diag($said);
 	like($said, $text, "$name: the text") if $text;
 	return is(join(' ', grep { /^(Certificate|Disk|Backup)/ } firing_alerts(get('/metrics'))), join(' ', @alert{ split ' ', $code }), "$name: alerts");
@@ -55,7 +55,7 @@ sub issue
 sub days_left
 {
 	my ($kind, $days) = @_;
-	return ok(poll_until(30, sub { get('/metrics') =~ /kind="$kind"\} (-?\d+)/ && abs($1 / 86400 - $days) < 0.1 }), "$kind: $days days");
+	return ok(poll_until(sub { get('/metrics') =~ /kind="$kind"\} (-?\d+)/ && abs($1 / 86400 - $days) < 0.1 }), "$kind: $days days");
 }
 
 sub certificates
@@ -72,7 +72,7 @@ sub certificates
 	sleep 3;
 	days_left(server => 29);
 	set("ssl_key_file = '$top/old.key'");
-	ok(poll_until(30, sub { $c->log(2) =~ /SSL configuration was not reloaded/ }), 'a reload fails');
+	ok(poll_until(sub { $c->log(2) =~ /SSL configuration was not reloaded/ }), 'a reload fails');
 	kill 'TERM', $c->worker_pid(2, 'http');
 	sleep 4;
 	reports('renewed, but not loaded', 'certificate_expiring certificate_not_loaded', qr/pg_reload_conf/);
@@ -84,7 +84,7 @@ sub certificates
 	shell('cat middle.crt >> server.crt');
 	$c->stop(2);
 	$c->start(2);
-	$c->wait_online(60);
+	$c->wait_online;
 	reports('the chain, after a restart', 'certificate_expired', qr/CN=middle/);
 	issue('server', 'db', 100, 'old');
 	set();
@@ -106,9 +106,9 @@ sub certificates
 	shell('cp bundle.crt node2/roots.crt');
 	reports('both are renewed', '');
 	shell('head -c 900000 /dev/urandom > node2/client.crt');
-	ok(poll_until(30, sub { get('/metrics') =~ /kind="client"\} NaN/ }), 'a file that is no certificate');
+	ok(poll_until(sub { get('/metrics') =~ /kind="client"\} NaN/ }), 'a file that is no certificate');
 	set('ssl = off');
-	return ok(poll_until(30, sub { !@{ decode_json(get('/status'))->{certificates} } }), 'none without TLS');
+	return ok(poll_until(sub { !@{ decode_json(get('/status'))->{certificates} } }), 'none without TLS');
 }
 
 sub backups
@@ -133,7 +133,7 @@ sub backups
 	reports('with weekly backups', '');
 	set("archive_command = '$mtm backup pgbackrest-push %p'");
 	reports('with daily ones', 'backup_old', qr/mtm backup run/);
-	poll_until(60, sub { eval { shell("$mtm backup run --dir node2"); 1 } });
+	poll_until(sub { eval { shell("$mtm backup run --dir node2"); 1 } });
 	reports('a new backup', '');
 	set("archive_command = 'true'");
 	return like(shell("PATH=/nowhere $top/mtm backup run --dir node2 2>&1 || true"), qr/warning: cannot tell .* which repository/, 'the default is not used silently');
@@ -172,7 +172,7 @@ sub stays_writer
 {
 	my ($node, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	poll_until(60, sub { writer() =~ /^$node$/ });
+	poll_until(sub { writer() =~ /^$node$/ });
 	my $term = decode_json(get('/status'))->{term};
 	sleep 12;
 	return like(writer() . ' ' . decode_json(get('/status'))->{term}, qr/^$node $term$/, $name);
@@ -181,14 +181,14 @@ sub stays_writer
 sub writer_role
 {
 	$c->query($_, 'ALTER SYSTEM SET multimaster.preferred_writer = 2'), $c->query($_, 'SELECT pg_reload_conf()') for $c->nodes;
-	poll_until(60, sub { writer() eq '2' });
+	poll_until(sub { writer() eq '2' });
 	like(($c->try(2, $_))[1], qr/^53100/, 'a client gets 53100')
 	  for 'DO $$ BEGIN RAISE disk_full; END $$', 'SET temp_tablespaces = secret; SELECT count(*) FROM generate_series(1, 10000000)';
 	stays_writer(2, 'which does not move the role');
 	fill(1, 2);
 	stays_writer(3, 'a full preferred writer yields to the node that has room');
 	empty(1, 2);
-	ok(poll_until(60, sub { writer() eq '2' }), 'and gets the role back');
+	ok(poll_until(sub { writer() eq '2' }), 'and gets the role back');
 	fill(1, 2, 3);
 	stays_writer(2, 'it keeps the role when all fill up');
 	is(($c->try(2, 'DELETE FROM t'))[1], '', 'and can delete');
@@ -199,7 +199,7 @@ sub writer_role
 
 	$c->kill(3);
 	reports('with a node down', 'disk_full', qr/^(?!.*Node 1 has a full).*It drains until/s);
-	ok(poll_until(60, sub { http_status($c->http_port(1), '/writer') == 200 }), 'the remaining node is the writer');
+	ok(poll_until(sub { http_status($c->http_port(1), '/writer') == 200 }), 'the remaining node is the writer');
 	empty(2);
 	$c->start(3);
 	return reports('all is well again', '');
@@ -212,10 +212,10 @@ sub log_disks
 	$c->stop;
 	system("mv $_ $_.x && mount --mkdir -t tmpfs -o size=100m none $_ && cp -a $_.x/. $_") == 0 or die 'could not mount' for @logs;
 	$c->start;
-	$c->wait_online(60);
-	poll_until(60, sub { writer() eq '2' });
+	$c->wait_online;
+	poll_until(sub { writer() eq '2' });
 	system("cat /dev/zero > $logs[1]/filler 2> /dev/null");
-	ok(poll_until(60, sub { writer() =~ /^[13]$/ }), 'the disk of the Raft log is full: the role moves');
+	ok(poll_until(sub { writer() =~ /^[13]$/ }), 'the disk of the Raft log is full: the role moves');
 	my $next = writer();
 	system("cat /dev/zero > $logs[$next - 1]/filler 2> /dev/null");
 	stays_writer($next, 'but not again, since no majority could vote');
@@ -233,22 +233,22 @@ sub drain_when_full
 	$c->stop;
 	system("rm $dir/service; mv $dir $top/moved && mount --mkdir -t tmpfs -o size=100m none $dir && cp -a $top/moved/. $dir") == 0 or die 'could not mount';
 	$c->start;
-	$c->wait_online(60);
+	$c->wait_online;
 	for my $case ([ drain => 404 ], [ undrain => 200 ], [ drain => 404 ])
 	{
 		system("cat /dev/zero >> $dir/filler 2> /dev/null");
 		my ($exit, $said) = $c->mtm('node', $case->[0], 2);
 		is($exit, 0, "$case->[0] on a full disk") or diag($said);
 		unlink "$dir/filler";
-		ok(poll_until(30, sub { http_status($c->http_port(2), '/read-write') == $case->[1] }), 'the health check follows');
+		ok(poll_until(sub { http_status($c->http_port(2), '/read-write') == $case->[1] }), 'the health check follows');
 	}
 	$c->kill(2);
 	$c->start(2);
-	ok(poll_until(30, sub { $c->log(2) =~ /node service: draining\n.*brings the node back/ }), 'the state survives a crash');
+	ok(poll_until(sub { $c->log(2) =~ /node service: draining\n.*brings the node back/ }), 'the state survives a crash');
 	$c->stop;
 	system("cp -a $dir $top/back && umount $dir && mv -T $top/back $dir && rm $dir/service") == 0 or die 'could not unmount';
 	$c->start;
-	return $c->wait_online(60);
+	return $c->wait_online;
 }
 
 # Opening a pipe blocks, as any file does on a dead mount
@@ -288,7 +288,7 @@ $c->set_leader(1);
 $c->mtm('status', '--wait');
 system("cat /dev/zero > $log/filler 2> /dev/null");
 $c->set_leader(2);
-ok(poll_until(60, sub { ($c->mtm('status'))[1] =~ /referee is stuck: the disk .* is full/ }), 'the full disk of a referee is named');
+ok(poll_until(sub { ($c->mtm('status'))[1] =~ /referee is stuck: the disk .* is full/ }), 'the full disk of a referee is named');
 unlink "$log/filler";
 is(($c->mtm('status', '--wait'))[0], 0, 'it resumes when there is space');
 $c->stop('referee');

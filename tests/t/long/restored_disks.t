@@ -80,7 +80,7 @@ sub cluster
 	$sessions[$_]->query("BEGIN; INSERT INTO t VALUES (100 + $_)") for 0 .. $#sessions;
 	$c->kill($_, 'STOP') for 1, 2;
 	$_->send('COMMIT') for @sessions;
-	poll_until(60, sub { $c->status_of(3) eq 'isolated' }) or timed_out('node 3 is not isolated');
+	poll_until(sub { $c->status_of(3) eq 'isolated' }) or timed_out('node 3 is not isolated');
 	snapshot($c, 3);
 	$c->kill($_) for 3, 1, 2;
 	$c->start($_) for 1, 2;

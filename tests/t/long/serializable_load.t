@@ -57,7 +57,7 @@ $c->everywhere_is('SELECT min(gap) >= 10 FROM (SELECT at - lag(at) OVER (ORDER B
 
 my @runs = start($disjoint, '-R', 30, '-T', 15);
 my $session = $c->session(2, setup => ['SET default_transaction_isolation = serializable']);
-poll_until(60, sub { $session->query('SELECT sum(v) FROM t') > $commits }) or timed_out('the load does not start');
+poll_until(sub { $session->query('SELECT sum(v) FROM t') > $commits }) or timed_out('the load does not start');
 my $attempts = 1;
 $attempts++ while $session->state('INSERT INTO report SELECT sum(v) FROM t, pg_sleep(0.3)') eq '40001';
 cmp_ok($attempts, '<', 8, "a slow reader of the whole table commits at attempt $attempts");

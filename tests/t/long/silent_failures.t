@@ -29,7 +29,7 @@ mtm_ok('all are online', @status, '--wait');
 psql_ok($nodes[0], 'CREATE ROLE watcher LOGIN', 'ALTER ROLE watcher SET default_transaction_read_only = on');
 unlike(mtm_ok('a read-only role', 'status', '-d', "$nodes[0] user=watcher"), qr/read_only/, 'causes no warning');
 alter_all('SET default_transaction_read_only = on');
-ok(wait_for(60, sub { !grep { http_status($_, '/writer') == 200 } @http }), 'a read-only writer gets no clients');
+ok(poll_until(sub { !grep { http_status($_, '/writer') == 200 } @http }), 'a read-only writer gets no clients');
 my ($writer) = grep { psql_ok($nodes[ $_ - 1 ], 'SELECT mtm.is_writer()') eq 't' } 1 .. 3;
 is_deeply([ mtm_ok('status', @status) =~ /Node (\d) is the writer, but/g ], [$writer], 'warns about that node only');
 alter_all('RESET default_transaction_read_only');
@@ -39,10 +39,10 @@ sleep 300;
 is(failed(), '0 0 0', 'an archiver may be slow');
 sleep 305;
 is(psql_ok($_, 'SELECT failed_count FROM pg_stat_archiver'), 0, 'PostgreSQL has counted no failure') for @nodes;
-ok(wait_for(60, sub { failed() eq '0 1 1' }), 'the metric reports the broken archivers, but not the idle one') or diag(failed());
+ok(poll_until(sub { failed() eq '0 1 1' }), 'the metric reports the broken archivers, but not the idle one') or diag(failed());
 mtm_is('status agrees', 4, qr/Node 2 cannot archive.*Node 3 cannot archive/s, @status);
 
 alter_all("SET archive_command = 'true'");
-ok(wait_for(150, sub { failed() eq '0 0 0' }), 'a success clears the metric');
+ok(poll_until(sub { failed() eq '0 0 0' }), 'a success clears the metric');
 
 done_testing();

@@ -20,7 +20,7 @@ sub write_rows
 	my @sessions = map { $c->session($_ % 3 + 1) } 1 .. $writers;
 	$sessions[ $_ - 1 ]->send("DO 'BEGIN FOR i IN 1 .. $each LOOP INSERT INTO events VALUES (i); UPDATE counters SET v = v + 1 WHERE id = $_; COMMIT; END LOOP; END'")
 	  for 1 .. $writers;
-	$_->receive(600) for @sessions;
+	$_->receive(4 * $TIMEOUT) for @sessions;
 	$c->query(1, "INSERT INTO events SELECT generate_series(1, 20 * $each) UNION ALL SELECT $last");
 	return $c->sync;
 }
@@ -61,10 +61,10 @@ is(scalar keys %digests, 1, 'all streams are equal');
 
 # A copy is made from a reserve that has moved, while nothing else protects the old rows of the catalogs
 $c->query(1, "SELECT pg_drop_replication_slot('audit')");
-ok(MtmCluster::poll_until(240, sub {
+ok(MtmCluster::poll_until(sub {
 	$c->query(1, 'INSERT INTO events VALUES (0); SELECT pg_sleep(1)');
 	$c->query(3, "SELECT bool_and(restart_lsn > '$mark') FROM pg_replication_slots") eq 't';
-}), 'the reserve releases its WAL');
+}, 2 * $TIMEOUT), 'the reserve releases its WAL');
 $c->query(1, $_) for "SELECT pg_create_logical_replication_slot('later', 'test_decoding')", 'INSERT INTO events VALUES (1)',
   'ALTER TABLE events RENAME n TO m', 'INSERT INTO events VALUES (2)';
 $c->sync;

@@ -46,7 +46,7 @@ $c->start;
 $c->wait_online($_) for $c->nodes;
 $c->query(2, "INSERT INTO events VALUES (4)");
 is(rows(read_slot(1, $lsn, 4)), '2 3 4', 'a converted slot sends its backlog');
-MtmCluster::poll_until(60, sub { $c->query(2, $slots) =~ /audit/ }) or timed_out('the copy');
+MtmCluster::poll_until(sub { $c->query(2, $slots) =~ /audit/ }) or timed_out('the copy');
 $c->query(2, "INSERT INTO events VALUES ($_)") for 5, 6;
 my @sent = read_slot(1, $lsn, 5);
 is(rows(@sent), '2 3 4 5', '... again if it was not confirmed');
@@ -56,7 +56,7 @@ is(rows(read_slot(2, $sent[-1]{position}, 6)), 6, 'after that it continues on an
 
 $c->skip_comparison('node 2 is lost for good');
 $c->kill(2);
-MtmCluster::poll_until(60, sub { $c->status_of(1) eq 'isolated' }) or timed_out('the loss of the majority');
+MtmCluster::poll_until(sub { $c->status_of(1) eq 'isolated' }) or timed_out('the loss of the majority');
 like((MtmCluster::run_program(MtmCluster::pg_program('psql'), '-X', '-c', 'IDENTIFY_SYSTEM',
 	"host=127.0.0.1 port=$c->{port} user=postgres dbname=mydb replication=database"))[1], qr/FATAL/, 'an isolated node turns consumers away');
 is(($c->try_anyway(1, 'SELECT mtm.force_quorum()'))[1], '', 'the quorum is forced');

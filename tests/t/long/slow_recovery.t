@@ -31,7 +31,7 @@ for my $n (1, 2)
 }
 $c->query(1, 'CHECKPOINT');
 my $lsn = $c->query(1, 'SELECT pg_current_wal_lsn()');
-poll_until(60, sub { psql_ok($there, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") eq 't' }) or die "the WAL does not arrive\n";
+poll_until(sub { psql_ok($there, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") eq 't' }) or die "the WAL does not arrive\n";
 
 my $admin = $c->home->session(1);
 $admin->send($add);
@@ -39,11 +39,11 @@ sleep 30;
 $readers[0]->query('COMMIT');
 sleep 45;
 ok($admin->is_busy, 'it waits for longer than a minute while replay goes on');
-$admin->receive(60);
+$admin->receive;
 like($admin->{answer}, qr/is not making progress.*Its recovery has reached/s, 'and no longer when that stands still');
 
 $readers[1]->query('COMMIT');
-ok(poll_until(60, sub { $c->query(1, "SELECT connected FROM mtm.nodes() WHERE id = 3") eq 't' }), 'the copy goes on by itself');
+ok(poll_until(sub { $c->query(1, "SELECT connected FROM mtm.nodes() WHERE id = 3") eq 't' }), 'the copy goes on by itself');
 is($c->home->query(1, $add), '3', 'and the same call makes it a node');
 
 # The final comparison needs the servers.

@@ -18,7 +18,7 @@ for my $mode ([ nodes => 3 ], [ nodes => 2, mode => 'eventual' ])
 		[ pretends => '53100|f', 'RAISE disk_full' ],
 		[ dawdles => '57014|t', 'PERFORM pg_sleep(0.2)' ],
 		[ terminates => '57P01|t', 'PERFORM pg_terminate_backend(pg_backend_pid())' ],
-		[ catches => '57014|t', 'LOOP BEGIN LOOP BEGIN PERFORM pg_sleep(100); EXCEPTION WHEN query_canceled THEN END; END LOOP;
+		[ catches => '57014|t', 'LOOP BEGIN LOOP BEGIN PERFORM pg_sleep(3600); EXCEPTION WHEN query_canceled THEN END; END LOOP;
 			EXCEPTION WHEN query_canceled THEN END; END LOOP' ]);
 	is($c->query(2, q{SELECT failed, skipped FROM mtm.apply_failures() WHERE name = 'catches'}), '1|101', 'skipped calls are counted');
 
@@ -33,7 +33,7 @@ for my $mode ([ nodes => 3 ], [ nodes => 2, mode => 'eventual' ])
 
 	$c->kill(2);
 	$c->start(2);
-	$c->wait_online(60);
+	$c->wait_online;
 	is(failure_of($c, 'catches'), '57014|f', 'a crash keeps the report, and ends the suspension');
 	$c->destroy;
 }

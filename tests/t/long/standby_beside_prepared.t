@@ -25,7 +25,7 @@ my $loop = q{while [ -d "$0" ] && [ ! -e "$0/stop" ]; do "$1" -XAt "$2" -f "$0/s
 open(my $application, '-|', 'sh', '-c', $loop, $work, pg_program('psql'), $c->uri(2)) or die $!;
 
 my $error;
-poll_until(120, sub { ($error = ($c->home->try(1, 'ALTER ROLE clerk NOLOGIN'))[1]) ne '' });
+poll_until(sub { ($error = ($c->home->try(1, 'ALTER ROLE clerk NOLOGIN'))[1]) ne '' });
 like($error, qr/^40001: .*DDL conflicts with the DDL or the prepared transaction/s, "a user's statement is aborted, and is told why");
 
 mtm_ok('a standby', qw(standby create --slot --name far --from), $c->uri(1), '--dir', $dir, '--port', $port);

@@ -18,7 +18,7 @@ my ($dir, $port) = ("$c->{dir}.far", free_ports(2));
 my $far = "host=127.0.0.1 port=$port user=postgres dbname=mydb";
 my @promote = (qw(standby promote --new-cluster --host 127.0.0.1 --nodes-from 127.0.0.0/24 --dir), $dir);
 
-sub health_becomes { my ($wanted) = @_; return poll_until(90, sub { http_status($port + 1, '/replica') eq $wanted }); }
+sub health_becomes { my ($wanted) = @_; return poll_until(sub { http_status($port + 1, '/replica') eq $wanted }); }
 
 $c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY)');
 mtm_ok('a standby of node 3', qw(standby create --slot --name far --from), $c->uri(3), '--dir', $dir, '--port', $port);
@@ -41,7 +41,7 @@ mtm_ok('verify', qw(standby verify --dir), $dir);
 psql_ok($c->uri(2) . " dbname=$_ options=-cdefault_transaction_read_only=off", "CREATE FUNCTION freeze_ddl() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''no DDL''; END';"
 	. ' CREATE EVENT TRIGGER freeze_ddl ON ddl_command_start EXECUTE FUNCTION freeze_ddl()')
   for $c->is_standard ? ($c->home_name, 'mydb') : ('mydb');
-poll_until(60, sub { psql_ok($far, 'SELECT count(*) FROM pg_event_trigger') == 1 }) or timed_out('the standby does not follow');
+poll_until(sub { psql_ok($far, 'SELECT count(*) FROM pg_event_trigger') == 1 }) or timed_out('the standby does not follow');
 
 $c->skip_comparison('its nodes are lost');
 $c->stop;

@@ -18,7 +18,7 @@ for my $async (0, 1)
 	my @move = (qw(standby move --from 2 --dir), $dir);
 	my $follows = sub {
 		my $id = $c->query(2, 'INSERT INTO t DEFAULT VALUES RETURNING id');
-		return poll_until(60, sub { (psql($far, "SELECT 1 FROM t WHERE id = $id"))[1] eq '1' });
+		return poll_until(sub { (psql($far, "SELECT 1 FROM t WHERE id = $id"))[1] eq '1' });
 	};
 
 	$c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY)');
@@ -51,7 +51,7 @@ for my $async (0, 1)
 	$c->sync;
 	ok($follows->(), 'and gets its rows');
 	psql_ok($far, "ALTER SYSTEM SET recovery_min_apply_delay = '1h'", 'SELECT pg_reload_conf()');
-	poll_until(60, sub { psql_ok($far, 'SHOW recovery_min_apply_delay') eq '1h' });
+	poll_until(sub { psql_ok($far, 'SHOW recovery_min_apply_delay') eq '1h' });
 	$c->query(2, $async ? 'INSERT INTO t VALUES (0)' : "BEGIN ISOLATION LEVEL READ COMMITTED; INSERT INTO t VALUES (0); PREPARE TRANSACTION 'open'");
 	mtm_ok('a delayed standby counts as following', qw(standby verify --dir), $dir);
 	$c->compare_nodes;

@@ -21,7 +21,7 @@ sub uri { return "host=127.0.0.1 port=$port{$_[0]} user=postgres sslmode=verify-
 sub control { my ($name, @words) = @_; return system(as_server_user('env', "PGBACKREST_CONFIG=$top/backrest.conf", pg_program('pg_ctl'), '-s', '-D', "$top/$name", @words)); }
 sub promote { my ($name, $host) = @_; return (qw(standby promote --new-cluster --host), $host, '--dir', "$top/$name"); }
 sub cluster_id { my ($name) = @_; return psql_ok(uri($name), 'SELECT left(cluster_id::text, 8) FROM mtm.status()'); }
-sub is_backed_up { my $record = "$top/$_[0]/pg_multimaster/backup"; my $id = cluster_id($_[0]); return wait_for(120, sub { -e $record && slurp($record) =~ /$id.*state = done/s }); }
+sub is_backed_up { my $record = "$top/$_[0]/pg_multimaster/backup"; my $id = cluster_id($_[0]); return poll_until(sub { -e $record && slurp($record) =~ /$id.*state = done/s }); }
 END { local $?; control($_, qw(stop -m immediate)) for grep { -e "$top/$_/postmaster.pid" } keys %port; }
 
 system('install', $ENV{MTM} // "$FindBin::Bin/../../../cli/mtm", "$top/mtm") == 0 or die 'could not copy mtm';
@@ -48,7 +48,7 @@ psql_ok(uri('old'), 'ALTER DATABASE closed ALLOW_CONNECTIONS false');
 mtm_ok('a second standby', qw(standby create --tls --from), uri('old'), '--dir', "$top/plain", '--port', $port{plain});
 psql_ok(uri('old'), "SELECT mtm.set_hba('host all intruder all reject')");
 mtm_ok('a setting', qw(config set shared_buffers=37MB -d), uri('old'));
-ok(wait_for(60, sub { (psql(uri('far'), 'TABLE mtm.standby_state'))[1] =~ /37MB/ }), 'reaches the standby');
+ok(poll_until(sub { (psql(uri('far'), 'TABLE mtm.standby_state'))[1] =~ /37MB/ }), 'reaches the standby');
 my $password = "SELECT md5(rolpassword) FROM pg_authid WHERE rolname = 'links'";
 my $before = psql_ok(uri('old'), $password);
 my $former = cluster_id('old');
@@ -82,7 +82,7 @@ control('async_old', '-l', "$top/async_old.log", 'start');
 psql_ok(uri('async_old', 'postgres'), 'CREATE DATABASE shop', "CREATE ROLE links SUPERUSER LOGIN PASSWORD 'links'");
 psql_ok(uri('async_old'), 'CREATE EXTENSION multimaster', "SELECT mtm.create_cluster('a', '@{[ uri('async_old') ]} user=links password=links', 'shops')");
 mtm_ok('an asynchronous standby', qw(standby create --tls --slot --from), uri('async_old'), '--dir', "$top/async_far", '--port', $port{async_far});
-ok(wait_for(60, sub { (psql(uri('async_far'), 'TABLE mtm.standby_state'))[1] =~ /pgbackrest-push/ }), 'knows of the backups');
+ok(poll_until(sub { (psql(uri('async_far'), 'TABLE mtm.standby_state'))[1] =~ /pgbackrest-push/ }), 'knows of the backups');
 $former = cluster_id('async_old');
 control('async_old', qw(stop -m immediate));
 for ([ '1i host all links all reject', 3, qr/nodes could not log in.*pg_hba.conf.*Nothing was changed/s ], [ '1d', 0, qr/node of a new cluster/ ])
@@ -90,7 +90,7 @@ for ([ '1i host all links all reject', 3, qr/nodes could not log in.*pg_hba.conf
 	my ($edit, $code, $message) = @$_;
 	run_as_server('sed', '-i', $edit, "$top/async_far/pg_hba.conf");
 	control('async_far', 'reload');
-	wait_for(60, sub { !(psql(uri('async_far') . ' user=links password=links', 'SELECT 1'))[0] == !$code }) or die 'no reload';
+	poll_until(sub { !(psql(uri('async_far') . ' user=links password=links', 'SELECT 1'))[0] == !$code }) or die 'no reload';
 	mtm_is("promotion after the edit $edit", $code, $message, promote('async_far', '127.0.0.1'));
 }
 like(psql_ok(uri('async_far'), 'SHOW mtm.ancestors'), qr/^$former\@\d+$/, 'it knows its ancestor');

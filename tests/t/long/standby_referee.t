@@ -17,7 +17,7 @@ my %port = map { $_ => free_ports(1) } qw(far added);
 sub dir { return "$c->{dir}.$_[0]"; }
 sub uri { return "host=127.0.0.1 port=$port{$_[0]} user=postgres dbname=" . ($_[1] // 'mydb'); }
 sub stop { return system(as_server_user(pg_program('pg_ctl'), '-s', '-D', dir($_[0]), qw(stop -m immediate))); }
-sub has_rows { my ($name, $count) = @_; return poll_until(60, sub { (psql(uri($name), 'SELECT count(*) FROM t'))[1] eq $count }); }
+sub has_rows { my ($name, $count) = @_; return poll_until(sub { (psql(uri($name), 'SELECT count(*) FROM t'))[1] eq $count }); }
 END { local $?; stop($_) for grep { -e dir($_) . '/postmaster.pid' } keys %port; }
 
 my @promote = (qw(standby promote --new-cluster --host 127.0.0.1 --dir), dir('far'));
@@ -32,12 +32,12 @@ ok(has_rows('far', 200), 'has the rows of both nodes');
 $c->compare_nodes;
 
 $c->kill(1);
-ok(poll_until(60, sub { ($c->try(2, 'CREATE TABLE too_late ()'))[1] eq '' }), 'node 2 goes on with the referee');
+ok(poll_until(sub { ($c->try(2, 'CREATE TABLE too_late ()'))[1] eq '' }), 'node 2 goes on with the referee');
 mtm_is('no promotion meanwhile', 6, qr/node 2 is still running/, @promote);
 is(psql_ok(uri('far'), 'SELECT pg_is_in_recovery()'), 't', 'it is still a standby');
 
 $c->stop('referee');
-poll_until(60, sub { ($c->try_anyway(2, 'SELECT status FROM mtm.status()'))[0] eq 'isolated' }) or timed_out('node 2 is not isolated');
+poll_until(sub { ($c->try_anyway(2, 'SELECT status FROM mtm.status()'))[0] eq 'isolated' }) or timed_out('node 2 is not isolated');
 mtm_is('nor while it only waits for the referee', 6, qr/node 2 is still running/, @promote);
 
 $c->kill(2);
@@ -60,7 +60,7 @@ psql_ok($c->uri('referee'), $error =~ /run (SELECT .*) there/ ? $1 : die "no rem
 psql_ok($home, 'SELECT mtm.add_referee()');
 mtm_ok('after following the hint, it is added', qw(status --wait -d), $home);
 stop('added');
-ok(poll_until(60, sub { (psql(uri('far'), 'CREATE TABLE alone ()'))[0] == 0 }), 'and the new cluster survives the loss of a node');
+ok(poll_until(sub { (psql(uri('far'), 'CREATE TABLE alone ()'))[0] == 0 }), 'and the new cluster survives the loss of a node');
 
 $c->skip_comparison('its nodes are lost');
 done_testing();

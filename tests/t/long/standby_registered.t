@@ -18,14 +18,14 @@ my %port = map { $_ => free_ports(2) } qw(far paused cut);
 sub dir { return "$c->{dir}.$_[0]"; }
 sub uri { return "host=127.0.0.1 port=$port{$_[0]} user=postgres dbname=mydb"; }
 sub health { return http_status($port{ $_[0] } + 1, '/replica'); }
-sub answers { my ($name, $sql, $wanted) = @_; return poll_until(60, sub { (psql(uri($name), $sql))[1] eq $wanted }); }
+sub answers { my ($name, $sql, $wanted) = @_; return poll_until(sub { (psql(uri($name), $sql))[1] eq $wanted }); }
 sub control { my ($name, $verb) = @_; return system(as_server_user(pg_program('pg_ctl'), '-s', '-D', dir($name), '-l', dir($name) . '.mtm/server.log', $verb)); }
 
 sub problems_are
 {
 	my ($node, $wanted) = @_;
 	my $sql = q{SELECT string_agg(split_part(text, '"', 2) || ' ' || code, ', ' ORDER BY text) FROM mtm.problems() WHERE code ~ '^standby'};
-	poll_until(90, sub { $c->query($node, $sql) eq $wanted });
+	poll_until(sub { $c->query($node, $sql) eq $wanted });
 	return is($c->query($node, $sql), $wanted, "node $node reports '$wanted'");
 }
 
@@ -35,7 +35,7 @@ sub set_connections
 	mtm_ok("max_connections=$value", 'config', 'set', "max_connections=$value", '-d', $c->uri(1));
 	$c->stop(3);
 	$c->start(3);
-	$c->wait_online(60) or die 'node 3 does not return';
+	$c->wait_online or die 'node 3 does not return';
 	$c->query(2, "INSERT INTO t (v) VALUES ($value)");
 	return;
 }
@@ -66,7 +66,7 @@ psql_ok(uri('paused'), 'SELECT pg_wal_replay_pause()');
 $c->query(3, 'ALTER ROLE cut NOLOGIN');
 $c->query(3, "SELECT pg_terminate_backend(pid) FROM pg_stat_replication WHERE usename = 'cut'");
 problems_are($_, 'cut standby_disconnected, paused standby_frozen') for 1 .. 3;
-ok(poll_until(60, sub { health($_) == 503 }), "the health check of $_ fails") for qw(cut paused);
+ok(poll_until(sub { health($_) == 503 }), "the health check of $_ fails") for qw(cut paused);
 mtm_is('verify names the cause', 4, qr/NOT OK: .*not permitted to log in/, qw(standby verify --timeout 1 --dir), dir('cut'));
 is(health('far'), 200, 'an idle cluster is no lag');
 isnt((mtm('status', '-d', $c->uri(1)))[0], 0, 'the status fails');
@@ -84,7 +84,7 @@ $c->stop(3);
 mtm_is('no promotion beside the other nodes', 6, qr/node 1 is still running/, qw(standby promote --dir), dir('far'));
 mtm_ok('a rebuild', qw(node rebuild --yes --from), uri('paused'), '--dir', "$c->{dir}/node3");
 problems_are(1, 'far standby_orphaned');
-ok(poll_until(60, sub { slurp(dir('far') . '.mtm/server.log') =~ /not the one that the standby was copied from/ }), 'the new server refuses it');
+ok(poll_until(sub { slurp(dir('far') . '.mtm/server.log') =~ /not the one that the standby was copied from/ }), 'the new server refuses it');
 mtm_is('verify names the cause', 8, qr/not the server that the standby was copied from/, qw(standby verify --dir), dir('far'));
 mtm_is('rejoin does not try its WAL', 0, qr/WAL of node 3 does not continue/, qw(standby rejoin --dir), dir('far'));
 problems_are(1, '');
@@ -94,7 +94,7 @@ problems_are(1, '');
 $c->query(2, 'INSERT INTO t (v) SELECT generate_series(1, 500)');
 ok(answers('far', 'SELECT count(*) FROM t', 502), 'it follows again');
 mtm_ok('a setting', qw(config set work_mem=37MB -d), $c->uri(1));
-ok(poll_until(60, sub { (psql(uri('far') . ' dbname=' . $c->home->query(1, 'SELECT current_database()'), 'TABLE mtm.standby_state'))[1] =~ /37MB/ }), 'arrives');
+ok(poll_until(sub { (psql(uri('far') . ' dbname=' . $c->home->query(1, 'SELECT current_database()'), 'TABLE mtm.standby_state'))[1] =~ /37MB/ }), 'arrives');
 
 # Without the option, it does not restart itself.
 run_as_server('sed', '-i', 's/ options=-cmtm.history=[-0-9A-Fa-f]*//', dir('far') . '/postgresql.auto.conf');
@@ -105,10 +105,10 @@ mtm_is('verify names the setting', 4, qr/primary has max_connections = 260/, qw(
 $c->compare_nodes;
 $c->stop;
 $c->start(1);
-poll_until(60, sub { ($c->try_anyway(1, 'SELECT status FROM mtm.status()'))[0] eq 'isolated' }) or timed_out('node 1 is not isolated');
+poll_until(sub { ($c->try_anyway(1, 'SELECT status FROM mtm.status()'))[0] eq 'isolated' }) or timed_out('node 1 is not isolated');
 run_as_server('sed', '-i', '1i host all all all reject', dir('paused') . '/pg_hba.conf');
 control('paused', 'reload');
-ok(poll_until(60, sub { (psql(uri('paused'), 'SELECT 1'))[0] != 0 }), 'the newest node refuses logins');
+ok(poll_until(sub { (psql(uri('paused'), 'SELECT 1'))[0] != 0 }), 'the newest node refuses logins');
 mtm_is('and counts as alive', 6, qr/node $newest is still running/, qw(standby promote --dir), dir('far'));
 control('paused', 'stop');
 mtm_is('promotion beside a minority', 0, qr/node 1 accepts no writes/, qw(standby promote --dir), dir('far'));

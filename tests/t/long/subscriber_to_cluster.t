@@ -25,7 +25,7 @@ sub follows
 {
 	my ($uri, $name) = @_;
 	my $n = psql_ok($stock->uri, 'SELECT coalesce(max(n), 0) + 5 FROM events');
-	wait_for(90, sub { (psql($uri, "SELECT max(n) >= $n FROM events"))[1] eq 't' });
+	poll_until(sub { (psql($uri, "SELECT max(n) >= $n FROM events"))[1] eq 't' });
 	return is(psql_ok($uri, "SELECT count(*), count(DISTINCT n) FROM events WHERE n <= $n"), "$n|$n", $name);
 }
 
@@ -37,7 +37,7 @@ mtm_is('an unfinished copy', 2, qr/Subscription "s": wait until its tables are s
 my $feed = MtmSession->new($stock->uri);
 $feed->send('DO $$ BEGIN FOR n IN 1 .. 1000000 LOOP INSERT INTO events VALUES (n); COMMIT; PERFORM pg_sleep(0.03); END LOOP; END $$');
 psql_ok($uris[0], 'ALTER SUBSCRIPTION s ENABLE');
-ok(wait_for(90, sub { psql_ok($uris[0], 'SELECT srsubstate FROM pg_subscription_rel') eq 'r' }), 'the table becomes ready');
+ok(poll_until(sub { psql_ok($uris[0], 'SELECT srsubstate FROM pg_subscription_rel') eq 'r' }), 'the table becomes ready');
 follows($uris[0], 'on a single server');
 
 mtm_ok('it becomes a cluster', @create);

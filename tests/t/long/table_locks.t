@@ -141,7 +141,7 @@ $one->send('COMMIT');
 is($two->state("$book; COMMIT"), '', 'a frozen node loses its table locks');
 $c->kill(1, 'CONT');
 isnt($one->received_state, '', 'and its holder cannot commit');
-$c->wait_online(90);
+$c->wait_online;
 $c->everywhere_is('SELECT count(*) FROM loose WHERE id = -1', 1, 'only one has written');
 
 $one = $c->session(1);
@@ -150,7 +150,7 @@ start_waiting($observer, $two, 'TRUNCATE loose');
 $c->kill(1);
 is($two->received_state, '', 'a wait for a node ends when that crashes');
 $c->start;
-$c->wait_online(90);
+$c->wait_online;
 
 $one = $c->session(1);
 $c->set_leader(2);
@@ -159,7 +159,7 @@ $c->stop(3);
 $one->query('SAVEPOINT s; LOCK part');
 $two->query('BEGIN; ALTER TABLE s.child ADD late int DEFAULT 7');
 $c->start;
-$c->wait_online(90);
+$c->wait_online;
 my $three = $c->session(3);
 $observer = $c->session(2);
 is(join(',', map { $three->state("BEGIN; LOCK $_ MODE NOWAIT") . $three->state('ROLLBACK') }
@@ -171,6 +171,6 @@ $three->query('BEGIN; UPDATE parent SET v = 0');
 $three->send('INSERT INTO loose VALUES (1)');
 is($one->state('UPDATE parent SET v = 0') . $one->state('ROLLBACK') . $three->received_state, '40P01', 'a deadlock is detected');
 $three->query('ROLLBACK');
-ok(poll_until(60, sub { !$three->query("SELECT count(*) FROM pg_stat_activity WHERE application_name ~ 'table locks'") }), 'no proxy is left');
+ok(poll_until(sub { !$three->query("SELECT count(*) FROM pg_stat_activity WHERE application_name ~ 'table locks'") }), 'no proxy is left');
 
 done_testing();

@@ -34,7 +34,7 @@ sub transact
 sub await_waiters
 {
 	my ($n) = @_;
-	return poll_until(60, sub { $n == $c->query(1, q{SELECT count(*) FROM pg_stat_activity
+	return poll_until(sub { $n == $c->query(1, q{SELECT count(*) FROM pg_stat_activity
 		WHERE state = 'active' AND query ~ '^SELECT mtm.(queue_for_ddl|close_relations|end_yielding_ddl)'}) }) || die "not $n waiters";
 }
 
@@ -77,7 +77,7 @@ for ([ $ddl, $migration ], [ $guest, $defaults ])
 	my @crowd = map { session_of('stranger', 2) } 1 .. 4;
 	my @states;
 	$stranger->query("BEGIN; $defaults");
-	$_->send("BEGIN; SET LOCAL multimaster.ddl_timeout = '120s'; $defaults") for @crowd;
+	$_->send("BEGIN; SET LOCAL multimaster.ddl_timeout = '1h'; $defaults") for @crowd;
 	await_waiters(4);
 	is(transact($waiter, "$hurried; $sql"), '', "passes a crowd: $sql");
 	$stranger->state('ROLLBACK');
@@ -92,7 +92,7 @@ for ([ $ddl, $migration ], [ $guest, $defaults ])
 
 # Each of the two holds the gate for less than the grace period, but the last one has waited for longer
 $stranger->query("BEGIN; $defaults");
-$_->send("BEGIN; SET LOCAL multimaster.ddl_timeout = '120s'; $defaults; SELECT pg_sleep(1); COMMIT") for $guest, $tenant;
+$_->send("BEGIN; SET LOCAL multimaster.ddl_timeout = '1h'; $defaults; SELECT pg_sleep(1); COMMIT") for $guest, $tenant;
 is($guest->received_state . $tenant->received_state, '', 'each holder has a grace period of its own');
 is($stranger->state('COMMIT'), '40001', 'only the first is aborted');
 $c->everywhere_is("SELECT string_agg(defaclrole::regrole::text, ',' ORDER BY defaclrole::regrole::text) FROM pg_default_acl", 'guest,tenant', 'on all nodes');

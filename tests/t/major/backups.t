@@ -38,7 +38,7 @@ sub await_status
 {
 	my ($name, $pattern) = @_;
 	my ($text, $found);
-	ok(poll_until(180, sub { sleep 1; ($found) = ($text = (mtm('status', '-d', $c->uri(1)))[1]) =~ $pattern }), $name)
+	ok(poll_until(sub { sleep 1; ($found) = ($text = (mtm('status', '-d', $c->uri(1)))[1]) =~ $pattern }), $name)
 	  or die $text, `tail $record* $top/node3.log`;
 	return $found;
 }
@@ -48,7 +48,7 @@ sub await_backup { my ($name) = @_; return await_status($name, qr/^ *3 +backup +
 sub write_row
 {
 	$c->query(1, 'INSERT INTO orders VALUES (' . ++$rows . ')');
-	poll_until(60, sub { psql_ok($c->uri(3), 'SELECT count(*) FROM orders') == $rows }) or die 'node 3 lacks the row';
+	poll_until(sub { psql_ok($c->uri(3), 'SELECT count(*) FROM orders') == $rows }) or die 'node 3 lacks the row';
 	return;
 }
 
@@ -59,7 +59,7 @@ sub point_in_time
 	my $point = { rows => $rows, time => psql_ok($c->uri(3), 'SELECT clock_timestamp() FROM pg_sleep(1)') };
 	write_row();
 	my $last = psql_ok($c->uri(3), 'SELECT pg_walfile_name(pg_switch_wal())');
-	poll_until(60, sub { psql_ok($c->uri(3), "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver") eq 't' }) or die "$last is not archived";
+	poll_until(sub { psql_ok($c->uri(3), "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver") eq 't' }) or die "$last is not archived";
 	return $point;
 }
 
@@ -72,7 +72,7 @@ sub restores
 	my $uri = "host=127.0.0.1 port=$port user=postgres dbname=mydb";
 	is($found->{stanza}, $stanza, 'names the stanza of that time');
 	shell("rm -rf restored; $found->{command} --pg1-path=$top/restored; $pgbin/pg_ctl -s -D $top/restored -l restored.log -o '-p $port' start");
-	poll_until(90, sub { (psql($uri, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die slurp("$top/restored.log");
+	poll_until(sub { (psql($uri, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }) or die slurp("$top/restored.log");
 	is(psql_ok($uri, 'SELECT count(*) FROM orders'), $point->{rows}, 'which has the rows of that time');
 	return stop_restored();
 }

@@ -26,12 +26,12 @@ $c->query(2, 'INSERT INTO events VALUES (2)');
 mtm_is('the last copy', 6, qr/only node 1 can serve these failover slots: "s"/, upgrade_words($c, 1));
 
 psql_ok($stock->uri, 'ALTER SUBSCRIPTION s ENABLE');
-ok(wait_for(90, sub { $c->query(1, 'SELECT nodes FROM mtm.slots') eq '{1,2,3}' }), 'the subscriber catches up');
+ok(poll_until(sub { $c->query(1, 'SELECT nodes FROM mtm.slots') eq '{1,2,3}' }), 'the subscriber catches up');
 upgrade_ok($c, 1);
 cluster_ok($c, 'upgrade', 'finish');
 
 $c->query(3, 'INSERT INTO events VALUES (3)');
-wait_for(90, sub { psql_ok($stock->uri, 'SELECT max(n) FROM events') eq '3' });
+poll_until(sub { psql_ok($stock->uri, 'SELECT max(n) FROM events') eq '3' });
 is(psql_ok($stock->uri, 'SELECT array_agg(n ORDER BY n) FROM events'), '{1,2,3}', 'and has each row once');
 
 done_testing();

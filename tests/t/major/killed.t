@@ -34,7 +34,7 @@ run_as_server('ln', '-s', $wal, "$dir/pg_wal");
 run_as_server('touch', "$dir/notes", "$dir/base/notes");
 run_as_server(pg_program('pg_checksums'), '-eN', $dir);
 run_as_server(pg_program('pg_ctl'), 'start', '-D', $dir, '-l', "$dir.log", '-o', "-c cluster_name='node three'");
-ok($c->wait_online(60), 'the node is back');
+ok($c->wait_online, 'the node is back');
 
 # Without a key, a transaction that is applied twice leaves two rows
 $c->query(3, 'CREATE TABLE t (a int)');
@@ -69,7 +69,7 @@ sub kill_when
 		open STDERR, '>', '/dev/null';
 		exec "$FindBin::Bin/../../../cli/mtm", @upgrade or POSIX::_exit(127);
 	}
-	poll_until(300, sub { step() eq $step && grep { -e } glob $file }) or die "$file did not appear";
+	poll_until(sub { step() eq $step && grep { -e } glob $file }, 2 * $TIMEOUT) or die "$file did not appear";
 	kill $signal, $pid;
 	waitpid $pid, 0;
 	was_killed($step, "by $signal once $file exists");

@@ -40,7 +40,7 @@ sub commits_continue
 	my ($c, $node) = @_;
 	my $count = sub { $c->query($node, 'SELECT count(*) FROM pgbench_history') };
 	my $before = $count->();
-	ok(poll_until(60, sub { $count->() > $before + 100 }), "node $node gets new transactions");
+	ok(poll_until(sub { $count->() > $before + 100 }), "node $node gets new transactions");
 }
 
 sub replace_referee
@@ -49,9 +49,9 @@ sub replace_referee
 	mtm_is('a referee is not converted', 6, qr/referee can keep its version/,
 		'node', 'upgrade', '--dir', "$c->{dir}/referee", '--pgbin', $new_pgbin, '--sandbox', $c->{dir}, '--check');
 	$c->kill(1);
-	ok(poll_until(60, sub { ($c->try(2, 'INSERT INTO later VALUES (1)'))[1] eq '' }), 'the old referee still makes a majority');
+	ok(poll_until(sub { ($c->try(2, 'INSERT INTO later VALUES (1)'))[1] eq '' }), 'the old referee still makes a majority');
 	$c->start(1);
-	ok($c->wait_online(60), 'the sandbox starts an upgraded node');
+	ok($c->wait_online, 'the sandbox starts an upgraded node');
 
 	my $dir = "$c->{dir}/referee";
 	$c->home->query(1, 'SELECT mtm.drop_referee()');
@@ -92,7 +92,7 @@ for my $kind ([ mode => 'eventual' ], [ nodes => 3 ], [ referee => 1 ])
 	{
 		if ($node == $c->{nodes} && $c->{mode} ne 'eventual')
 		{
-			ok(poll_until(60, sub { $c->query($node, 'SELECT service FROM mtm.status()') eq 'draining' }), 'the last old node drains');
+			ok(poll_until(sub { $c->query($node, 'SELECT service FROM mtm.status()') eq 'draining' }), 'the last old node drains');
 			commits_continue($c, $node);
 		}
 		if ($node == 1)

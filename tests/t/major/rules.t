@@ -126,14 +126,14 @@ $c->sync;
 mtm_is('it has invalidated an index', 6, qr/would be lost$in_mydb: "public.t_s_idx"/, upgrade_words($c, 3));
 $c->query(1, "DELETE FROM t WHERE s = '2_000'");
 $c->sync;
-ok(poll_until(30, sub { ($c->try(3, 'REINDEX INDEX t_s_idx'))[1] eq '' }), 'which can be rebuilt without the row');
+ok(poll_until(sub { ($c->try(3, 'REINDEX INDEX t_s_idx'))[1] eq '' }), 'which can be rebuilt without the row');
 
 psql_ok($c->uri(3), 'ALTER SYSTEM SET multimaster.invalidate_failing_indexes = off');
 $c->stop(3);
 $c->start(3);
-$c->wait_online(60);
+$c->wait_online;
 $c->query(1, "INSERT INTO t VALUES ('1_000')");
-ok(poll_until(120, sub { $c->status_of(3) eq 'disabled' }), 'the old node stops');
+ok(poll_until(sub { $c->status_of(3) eq 'disabled' }), 'the old node stops');
 upgrade_ok($c, 3);
 cluster_ok($c, 'upgrade', 'finish');
 $c->everywhere_is('SELECT sum(s::int) FROM t', 1001, 'all nodes have the value');

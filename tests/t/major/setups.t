@@ -70,7 +70,7 @@ if (!($runner = fork // die "fork: $!"))
 		'--database', $c->home_name, '--dir', "$c->{dir}/node3") or POSIX::_exit(127);
 }
 my $third = "$login port=" . port(3);
-ok(wait_for(120, sub { -s "$c->{dir}/run.log" && slurp("$c->{dir}/run.log") =~ /^starting PostgreSQL/m && (psql($third, 'TABLE t'))[1] eq '1' }),
+ok(poll_until(sub { -s "$c->{dir}/run.log" && slurp("$c->{dir}/run.log") =~ /^starting PostgreSQL/m && (psql($third, 'TABLE t'))[1] eq '1' }),
 	'an empty volume is refilled') or diag(slurp("$c->{dir}/run.log"));
 like(psql_ok($third, 'SHOW server_version'), qr/^$old_version\b/, 'with its own version');
 
@@ -78,7 +78,7 @@ kill 'INT', $runner;
 waitpid $runner, 0;
 undef $runner;
 $c->start(3);
-ok($c->wait_online(60), 'the node runs without its supervisor');
+ok($c->wait_online, 'the node runs without its supervisor');
 upgrade_ok($c, $_, '--archive-command', "true new $_") for 3, 2;
 cluster_ok($c, 'upgrade', 'finish');
 

@@ -53,7 +53,7 @@ sub members_are
 	my ($expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $found;
-	poll_until(60, sub {
+	poll_until(sub {
 		$found = $c->query(1, "SELECT string_agg(id || ' ' || kind || ' ' || state, ', ' ORDER BY id) FROM mtm.nodes()");
 		$found eq $expected;
 	});
@@ -104,15 +104,15 @@ $c->is_identical('after it was written to');
 # --- it counts: with one of four down, a majority needs all others --------
 
 $c->kill(2);
-ok(poll_until(60, sub { ($c->try(1, "INSERT INTO t (what) VALUES ('without node 2')"))[1] eq '' }),
+ok(poll_until(sub { ($c->try(1, "INSERT INTO t (what) VALUES ('without node 2')"))[1] eq '' }),
 	'its vote makes a majority');
 
 # --- a lost node is replaced, by a copy of the newcomer -------------------
 
 my ($code, $text);
-ok(poll_until(60, sub { ($code, $text) = $c->mtm('node', 'drop', 2); $code == 0 }), 'the lost node is dropped') or diag($text);
+ok(poll_until(sub { ($code, $text) = $c->mtm('node', 'drop', 2); $code == 0 }), 'the lost node is dropped') or diag($text);
 $c->start(2);
-ok(poll_until(60, sub { $c->status_of(2) eq 'isolated' }), 'should it come back, it finds nobody');
+ok(poll_until(sub { $c->status_of(2) eq 'isolated' }), 'should it come back, it finds nobody');
 refused('it does not come back', $c->home->uri(2), qr/^42710: .*already node 2/);
 
 my ($dir, $port) = place(1);
@@ -137,10 +137,10 @@ say_copied_from($copied_from);
 # What it has must be followed by what the others keep
 my $primary = psql_ok(there(1), "SELECT quote_literal(current_setting('primary_conninfo'))");
 psql_ok(there(1), "ALTER SYSTEM SET primary_conninfo = ''", 'SELECT pg_reload_conf()');
-ok(wait_for(60, sub { psql_ok(there(1), 'SELECT count(*) FROM pg_stat_wal_receiver') eq '0' }), 'the standby follows no more');
+ok(poll_until(sub { psql_ok(there(1), 'SELECT count(*) FROM pg_stat_wal_receiver') eq '0' }), 'the standby follows no more');
 $c->query(1, 'CREATE TABLE bulk (a int, b text)');
 my $position = psql_ok(there(1), 'SELECT mtm.applied_index()');
-ok(poll_until(180, sub {
+ok(poll_until(sub {
 	$c->query(1, "SET multimaster.writeset_compression = off; INSERT INTO bulk SELECT i, repeat(md5(i::text), 30) FROM generate_series(1, 8000) i");
 	my ($leader) = $c->query(1, 'SELECT leader_id FROM mtm.status()');
 	$c->query($leader, 'SELECT log_first FROM mtm.status()') > $position + 1;
@@ -148,7 +148,7 @@ ok(poll_until(180, sub {
 refused('a copy that is too old', conninfo(1), qr/^55000: the copy is too old/);
 psql_ok(there(1), "ALTER SYSTEM SET primary_conninfo = $primary", 'SELECT pg_reload_conf()');
 my $token = $c->script(1, "DROP TABLE bulk;\nSELECT mtm.last_commit();");
-is(psql_ok(there(1), "SELECT mtm.wait_for($token, '180 s')"), 't', 'it follows again');
+is(psql_ok(there(1), "SELECT mtm.wait_for($token, '$TIMEOUT s')"), 't', 'it follows again');
 
 # A crash before the end of recovery leaves the standby that it was
 stop_server(1);
@@ -163,11 +163,11 @@ my $leader = $c->query(1, 'SELECT leader_id FROM mtm.status()');
 my $full = $c->query(1, "SELECT regexp_replace(conninfo, 'port=\\d+', 'port=$port') FROM mtm.nodes() WHERE is_self");
 my $answer = $c->home->query($leader, "SELECT mtm.change_member(5, 'newcomer', '$full')");
 my (undef, undef, $index, $term, $members) = split / /, $answer;
-ok(poll_until(60, sub { !grep { $c->query($_, 'SELECT kind FROM mtm.nodes() WHERE id = 5') ne 'learner' } 1, 3 }),
+ok(poll_until(sub { !grep { $c->query($_, 'SELECT kind FROM mtm.nodes() WHERE id = 5') ne 'learner' } 1, 3 }),
 	'a learner that does not know it');
 my $cluster = $c->query(1, 'SELECT cluster_id FROM mtm.status()');
 psql_ok(there(1) . ' dbname=' . $c->home_name, "SELECT mtm.node_join('$cluster', 5, '\\x$members', $index, $term)");
-ok(poll_until(60, sub { ($c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 5')) eq 'catchup' }), 'a learner that catches up');
+ok(poll_until(sub { ($c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 5')) eq 'catchup' }), 'a learner that catches up');
 stop_server(1);
 remove_tree("$dir/pg_multimaster/log");
 start_server(1, 'it crashes before it has got any log');
@@ -183,7 +183,7 @@ $c->is_identical('with the replacement');
 stop_server(1);
 $c->query(1, "INSERT INTO t (what) VALUES ('without node 5')");
 start_server(1, 'the new node starts after a crash');
-ok($c->wait_online(60), 'and is online again');
+ok($c->wait_online, 'and is online again');
 $c->is_identical('after its crash');
 
 # The final comparison needs the servers.

@@ -64,7 +64,7 @@ like(add_node('a node joins while a later one leads', $c->uri(1)), qr/node 4 is 
 
 $c->home->query(3, "SELECT mtm.set_leader(4, '30 s')");
 $c->start(2);
-ok($c->wait_online(30), 'a node comes back while one leads that was added without it') or diag($c->status_of(2));
+ok($c->wait_online, 'a node comes back while one leads that was added without it') or diag($c->status_of(2));
 $c->query($_, "INSERT INTO t VALUES (-$_)") for $c->nodes;
 $c->is_identical('with node 4');
 
@@ -72,7 +72,7 @@ $c->is_identical('with node 4');
 
 run_as_server(pg_program('pg_ctl'), '-D', $made[1], '-m', 'immediate', '-w', '-s', 'stop');
 system(as_server_user(pg_program('pg_ctl'), '-D', $made[1], '-l', "$made[1].mtm/server.log", '-w', '-s', 'start'));
-ok($c->wait_online(30), 'it comes back after a crash');
+ok($c->wait_online, 'it comes back after a crash');
 
 # --- the rest of its WAL removes rows that every snapshot there still sees ---------
 
@@ -81,13 +81,13 @@ my $there = "host=$dir.mtm port=$port user=postgres dbname=mydb";
 push @made, $dir;
 mtm_ok('a standby', 'standby', 'create', '--from', $c->uri(1), '--dir', $dir, '--port', $port);
 psql_ok($there, 'SELECT pg_wal_replay_pause()');
-poll_until(60, sub { psql_ok($there, 'SELECT pg_get_wal_replay_pause_state()') eq 'paused' }) or die "replay does not pause\n";
+poll_until(sub { psql_ok($there, 'SELECT pg_get_wal_replay_pause_state()') eq 'paused' }) or die "replay does not pause\n";
 $c->query(1, 'DELETE FROM t WHERE a > 0');
-ok(poll_until(60, sub { $c->query(1, 'VACUUM t'); $c->query(1, "SELECT n_dead_tup FROM pg_stat_user_tables WHERE relname = 't'") == 0
+ok(poll_until(sub { $c->query(1, 'VACUUM t'); $c->query(1, "SELECT n_dead_tup FROM pg_stat_user_tables WHERE relname = 't'") == 0
 	&& $c->query(1, "SELECT reltuples FROM pg_class WHERE oid = 't'::regclass") < 10 }), 'rows are removed while it lags');
 $c->query(1, 'CHECKPOINT');
 my $lsn = $c->query(1, 'SELECT pg_current_wal_lsn()');
-poll_until(60, sub { psql_ok($there, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") eq 't' }) or die "the WAL does not arrive\n";
+poll_until(sub { psql_ok($there, "SELECT pg_last_wal_receive_lsn() >= '$lsn'") eq 't' }) or die "the WAL does not arrive\n";
 # whoever holds up the replay does so for good
 psql_ok($there, "ALTER SYSTEM SET max_standby_${_}_delay = -1", 'SELECT pg_reload_conf()') for 'streaming', 'archive';
 is($c->home->query(1, "SELECT mtm.add_node('host=127.0.0.1 port=$port')"), '5', 'it becomes a node all the same');

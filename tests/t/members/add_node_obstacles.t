@@ -113,7 +113,7 @@ $said = while_it_copies(sub { $c->kill(1) });
 isnt($?, 0, 'the source dies while it is copied');
 like($said, qr/could not remove the role.* from the primary.*same command again/s, 'which cannot be undone there');
 $c->start(1);
-$c->wait_online(60);
+$c->wait_online;
 
 # --- and it works -------------------------------------------------------------
 

@@ -48,7 +48,7 @@ set($c->uri(1), recovery_end_command => "touch $hold.met; while [ -e $hold ]; do
 my $canceller = fork // die "fork: $!";
 if ($canceller == 0)
 {
-	poll_until(120, sub { -e "$hold.met" });
+	poll_until(sub { -e "$hold.met" });
 	exec 'psql', '-Xq', '-o', '/dev/null', '-d', $c->uri(1), '-c',
 		"SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE 'SELECT mtm.add_node%'";
 }
@@ -56,7 +56,7 @@ mtm_is('given up while the copy is in recovery', 6, qr/The copy is a member and 
 waitpid $canceller, 0;
 ok(-e "$dir/pg_multimaster/node", 'the copy stays');
 unlink $hold, "$hold.met";
-ok(poll_until(60, sub { $c->query(1, "$learners AND connected") }), 'it goes on by itself');
+ok(poll_until(sub { $c->query(1, "$learners AND connected") }), 'it goes on by itself');
 like(mtm_ok('the same command again', @add), qr/node \d is online/, 'makes it a node');
 has_joined($port, 'which serves');
 
@@ -72,15 +72,15 @@ set($there, max_standby_streaming_delay => 0, hot_standby_feedback => 'off');
 my $admin = $c->home->session(2);
 my $readers = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'reader'";
 open my $reader, '|-', 'psql', '-Xq', "$there application_name=reader" or die $!;
-ok(poll_until(60, sub { psql_ok($there, $readers) }), 'an ordinary standby has a client');
+ok(poll_until(sub { psql_ok($there, $readers) }), 'an ordinary standby has a client');
 # its look at node 2 takes that long
 set($c->uri(2), pre_auth_delay => 2);
 $admin->send("SELECT mtm.add_node('host=127.0.0.1 port=$its_port')");
-ok(poll_until(60, sub {
+ok(poll_until(sub {
 	$c->home->query(1, $_) for 'UPDATE t SET a = a + 1', 'VACUUM t';
 	slurp("$lagging.mtm/server.log") =~ /conflict with recovery(.*\n){1,3}.*check_peer/ }), 'replay cancels a question');
 set($c->uri(2), pre_auth_delay => 0);
-my ($id, $error) = $admin->receive(120);
+my ($id, $error) = $admin->receive;
 like($id, qr/^\d$/, 'it is asked again') or diag($error);
 has_joined($its_port, 'and becomes a node');
 is(psql_ok($there, $readers), 0, 'without that session');
@@ -93,12 +93,12 @@ my $call = "SELECT mtm.add_node('host=127.0.0.1 port=" . ($port + 2) . "')";
 mtm_ok('another standby', 'standby', 'create', '--from', $c->uri(1), '--dir', $unstarted, '--port', $port + 2);
 run_as_server('mkdir', "$unstarted/pg_multimaster/epoch.new");
 $admin->send($call);
-ok(poll_until(60, sub { slurp("$unstarted.mtm/server.log") =~ /could not create file.*epoch/ }), 'its worker cannot start');
+ok(poll_until(sub { slurp("$unstarted.mtm/server.log") =~ /could not create file.*epoch/ }), 'its worker cannot start');
 $c->query(2, "SELECT pg_cancel_backend($admin->{backend})");
-like(($admin->receive(60))[1], qr/^57014/, 'the call is given up');
+like(($admin->receive)[1], qr/^57014/, 'the call is given up');
 $admin->query("SET statement_timeout = '2s'");
 $admin->send($call);
-like(($admin->receive(60))[1], qr/^57014/, 'the next one waits for it, too');
+like(($admin->receive)[1], qr/^57014/, 'the next one waits for it, too');
 rmdir "$unstarted/pg_multimaster/epoch.new" or die $!;
 like($c->home->query(2, $call), qr/^\d$/, 'and makes it a node when it can be one');
 has_joined($port + 2, 'which serves');

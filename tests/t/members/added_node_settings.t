@@ -31,9 +31,9 @@ mtm_ok('a certificate for node 1', 'cert', 'issue', "$top/pki", 'one', '--host',
 mtm_ok('and for the new node', 'cert', 'issue', "$top/pki", 'new', '--host', '127.0.0.2');
 psql_ok($c->uri(1), 'ALTER SYSTEM SET ssl = on', 'SELECT pg_reload_conf()');
 my $verified = $c->home->uri(1) . " sslmode=verify-full sslrootcert=$top/pki/ca.crt";
-poll_until(60, sub { (psql($verified, 'SELECT 1'))[0] == 0 }) or die 'TLS is not enabled';
+poll_until(sub { (psql($verified, 'SELECT 1'))[0] == 0 }) or die 'TLS is not enabled';
 psql_ok($c->home->uri(1), "SELECT mtm.alter_node(1, \$\$$verified\$\$)");
-$c->wait_online(60);
+$c->wait_online;
 
 my @add = ('node', 'add', '--from', $c->uri(1), '--dir', "$top/new", '--host', '127.0.0.2', '--port', $port);
 mtm_is("the source's certificate", 2, qr/inherited server.crt is not valid for 127.0.0.2.*--cert/s, @add);
@@ -50,6 +50,6 @@ my $said = mtm_is('the right one', 0, qr/(?=.*$in_use).*enable mtm_new.service/s
 ($http) = $said =~ /http_port: (\d+)/ if $c->is_standard;
 
 is(psql_ok("host=$_ port=$port user=postgres dbname=mydb", 'SHOW cluster_name'), 'mtm_new', "a socket in $_") for $top, "$top/new.mtm";
-ok(poll_until(60, sub { IO::Socket::INET->new("127.0.0.2:$http") }), 'the endpoint listens on the address of the node');
+ok(poll_until(sub { IO::Socket::INET->new("127.0.0.2:$http") }), 'the endpoint listens on the address of the node');
 
 done_testing();

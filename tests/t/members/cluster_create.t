@@ -96,7 +96,7 @@ untouched('after the refusals');
 	my @look = (@create, named('d', $last), '--dry-run');
 	open my $earlier, '-|', pg_program('psql'), '-Xq', '-d', admin($last) . ' application_name=mtm', '-c',
 		q{CREATE ROLE mtmuser SUPERUSER LOGIN; DO 'BEGIN PERFORM pg_sleep(100); EXCEPTION WHEN query_canceled THEN NULL; END'} or die $!;
-	poll_until(60, sub { psql_ok(admin($last), "SELECT count(*) $sleeper") }) or die "the statement has not started\n";
+	poll_until(sub { psql_ok(admin($last), "SELECT count(*) $sleeper") }) or die "the statement has not started\n";
 	mtm_is('an earlier command outlasts the timeout', 2, qr/^d +earlier command +running in process \d+ .* by hand/m, @look, '--timeout', 1);
 
 	my $output = '';
@@ -131,7 +131,7 @@ sub stop_its_backend
 	sysopen my $pipe, "/proc/$pid/fd/1", O_WRONLY | O_NONBLOCK or die "output of mtm: $!";
 	1 while syswrite $pipe, "\n" x 4096;
 	my $backend;
-	poll_until(60, sub {
+	poll_until(sub {
 		$backend = eval { psql_ok(admin($servers[0]), "SELECT pid FROM pg_stat_activity WHERE datname = 'mydb' AND application_name = 'mtm'"
 				. " AND (query ~ '^CREATE EXTENSION' AND state = 'idle' OR query ~ 'init_cluster')") };
 	}) or die "mtm does not make the extension\n";
@@ -169,7 +169,7 @@ like(slurp("$servers[1]{data}/pg_hba.conf"), qr/^# BEGIN mtm cluster.*\nhost +al
 	'nodes to come are let in');
 my @nodes = map { admin($_, 'mydb') } @servers[ 0 .. 2 ];
 psql_ok($nodes[0], 'CREATE TABLE t (a int PRIMARY KEY)', 'INSERT INTO t VALUES (1)');
-ok(wait_for(20, sub { (psql($nodes[2], 'SELECT a FROM t'))[1] eq '1' }), 'it is a cluster');
+ok(poll_until(sub { (psql($nodes[2], 'SELECT a FROM t'))[1] eq '1' }), 'it is a cluster');
 my $secrets = "SELECT string_agg(rolname || rolpassword, ' ' ORDER BY rolname) FROM pg_authid WHERE rolname IN ('app', 'mtmuser', 'web')";
 my @secrets = map { psql_ok($_, $secrets) } @nodes;
 like($secrets[0], qr/^appSCRAM.* mtmuserSCRAM.* webSCRAM/, 'roles come with their passwords');

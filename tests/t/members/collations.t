@@ -36,7 +36,7 @@ sub eventually
 	my ($n, $query, $expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $last;
-	wait_for(120, sub { ($last = answer($n, $query)) eq $expected });
+	poll_until(sub { ($last = answer($n, $query)) eq $expected });
 	return is($last, $expected, $name);
 }
 
@@ -132,7 +132,7 @@ eventually(2, "INSERT INTO word VALUES ('Zebra')", '', 'without it, the upgraded
 eventually(1, 'TABLE word_2 ORDER BY 1 LIMIT 1', 'Zebra', 'the old node stores their rows');
 like(answer(1, "INSERT INTO word VALUES ('Zebra')"), $refused, 'and now refuses the writes');
 
-ok(wait_for(120, sub { in_second(3, "INSERT INTO users VALUES ('a')") eq '' }), 'they take over in the second database too') if $has_second;
+ok(poll_until(sub { in_second(3, "INSERT INTO users VALUES ('a')") eq '' }), 'they take over in the second database too') if $has_second;
 
 # --- all have it ---
 

@@ -118,7 +118,7 @@ unlike($text, qr/restarting/, 'without a restart, where the library is loaded');
 # on a busy machine the command may be over before the writer has committed anything
 my $written = "SELECT count(*) FROM numbered WHERE what = 'during'";
 my $so_far = psql_ok($uri, $written);
-wait_for(60, sub { psql_ok($uri, $written) > $so_far + 2 });
+poll_until(sub { psql_ok($uri, $written) > $so_far + 2 });
 my ($n, $longest, $refused) = end_writer($writer, "$shop->{dir}/writer");
 is($refused, 0, 'new sessions waited for it');
 is(waitpid($neighbour, POSIX::WNOHANG()), 0, 'sessions of another database noticed nothing');
@@ -144,7 +144,7 @@ my @uris = map { "host=127.0.0.1 port=$_ user=postgres dbname=shop" } $port .. $
 psql_ok($_, "INSERT INTO numbered (what) SELECT 'after' FROM generate_series(1, 50)") for @uris;
 my $token = psql_ok($uris[2], 'SELECT mtm.last_commit()', 'SELECT mtm.applied_index()');
 my ($newest) = $token =~ /(\d+)\s*\z/;
-is(psql_ok($_, "SELECT mtm.wait_for($newest, '60 s')"), 't', 'it has all') for @uris;
+is(psql_ok($_, "SELECT mtm.wait_for($newest, '$TIMEOUT s')"), 't', 'it has all') for @uris;
 is(psql_ok($uris[1], 'SELECT count(*) - count(DISTINCT id), count(*) - count(DISTINCT s), count(*) FILTER (WHERE what = \'during\') FROM numbered'),
 	"0|0|$n", 'no number came twice, and every commit is there');
 ($code, $text) = run_program("$FindBin::Bin/../../tools/mtmload", 'verify', map { ('-d', $_) } @uris);

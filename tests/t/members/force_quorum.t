@@ -33,7 +33,7 @@ sub state_is
 	my ($node, $expected, $name) = @_;
 	my $found;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	poll_until(40, sub { $found = ($c->try_anyway($node, 'SELECT status FROM mtm.status()'))[0]; $found eq $expected });
+	poll_until(sub { $found = ($c->try_anyway($node, 'SELECT status FROM mtm.status()'))[0]; $found eq $expected });
 	return is($found, $expected, $name);
 }
 
@@ -72,8 +72,8 @@ refused(1, qr/member 3 might still be running.*--assume-down/s, 'a server that h
 	$second->send('SELECT mtm.force_quorum()');
 	$c->wait_until_waits($second, "wait_event = 'advisory'");
 	$c->query(1, "SELECT pg_cancel_backend($_->{backend})") for $second, $first;
-	is($second->received_state(30), '57014', 'one on this node waits');
-	$first->received_state(30);
+	is($second->received_state, '57014', 'one on this node waits');
+	$first->received_state;
 }
 $c->kill(3);
 refused(1, qr/3 +gone .*4 +gone .*will be removed permanently: 3, 4.*run the command again with --yes/s, 'without an answer');
@@ -136,7 +136,7 @@ my $killer = open(my $killed, '-|') // die "fork: $!";
 if ($killer == 0)
 {
 	my $joins = q{SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT mtm.node_follow%'};
-	$c->kill(2) if poll_until(60, sub { ($c->try_anyway(2, $joins))[0] });
+	$c->kill(2) if poll_until(sub { ($c->try_anyway(2, $joins))[0] });
 	POSIX::_exit(0);
 }
 ($code, $text) = force(1, '--yes');

@@ -49,10 +49,10 @@ if ($pid == 0)
 }
 open my $f, '<', "$dir/postmaster.pid" or die $!;
 my $postmaster = <$f> + 0;
-my $deadline = time + 60;
+my $deadline = time + $TIMEOUT;
 sleep 0.001 until -e "$dir/pg_multimaster/node" && !-e "$dir/standby.signal" || time > $deadline;
 kill 'QUIT', $postmaster;
-ok(poll_until(30, sub { !-e "$dir/postmaster.pid" }), 'the new server is stopped while it joins');
+ok(poll_until(sub { !-e "$dir/postmaster.pid" }), 'the new server is stopped while it joins');
 $c->query(1, "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE 'SELECT mtm.add_node%' AND pid <> pg_backend_pid()");
 my $said = do { local $/; <$out> };
 close $out;
@@ -72,7 +72,7 @@ for my $node ($c->nodes)
 	$c->query($node, 'SELECT pg_reload_conf()');
 }
 pg_ctl('-l', "$dir.mtm/server.log", 'start');
-ok(poll_until(30, sub { slurp("$dir.mtm/server.log") =~ /pg_hba.conf rejects connection/ }), 'it gets in nowhere any more');
+ok(poll_until(sub { slurp("$dir.mtm/server.log") =~ /pg_hba.conf rejects connection/ }), 'it gets in nowhere any more');
 is(psql_ok($c->home->uri(1), "SELECT mtm.add_node('host=127.0.0.1 port=$port')"), '3', 'the same call again makes it a node');
 push @{ $c->{uris} }, $new;
 $c->{nodes}++;
@@ -82,7 +82,7 @@ is($c->query(1, q{SELECT count(*) FROM mtm.nodes() WHERE conninfo ~ 'user=link2'
 $c->query(1, 'DROP ROLE link1');
 pg_ctl('-m', 'immediate', 'stop');
 pg_ctl('-l', "$dir.mtm/server.log", 'start');
-ok($c->wait_online(30), 'it comes back after a crash');
+ok($c->wait_online, 'it comes back after a crash');
 
 # The final comparison needs the servers.
 done_testing();

@@ -21,7 +21,7 @@ sub members_are
 	my ($expected, $name) = @_;
 	my $found;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	poll_until(40, sub { $found = $c->query(1, "SELECT string_agg(id || ' ' || kind || ' ' || state, ', ' ORDER BY id) FROM mtm.nodes()"); $found eq $expected });
+	poll_until(sub { $found = $c->query(1, "SELECT string_agg(id || ' ' || kind || ' ' || state, ', ' ORDER BY id) FROM mtm.nodes()"); $found eq $expected });
 	return is($found, $expected, $name);
 }
 
@@ -40,14 +40,14 @@ $c->query(2, 'INSERT INTO mine VALUES (1)');
 $c->stop(2);
 mtm_is('rows that only it has', 6, qr/would destroy.*the rows of local table public\.mine/s, 'node', 'rebuild', '--dir', $dir2, @from, '--yes');
 $c->start(2);
-$c->wait_online(60) or timed_out('node 2 does not come back');
+$c->wait_online or timed_out('node 2 does not come back');
 $c->query(1, 'DROP TABLE mine');
 $c->sync;
 
 # --- a difference ---
 
 mtm_ok('a comparison', 'cluster', 'verify', '-d', $c->uri(2));
-ok(poll_until(30, sub { -e "$dir2/pg_multimaster/comparisons" }), 'is recorded in a file of the node');
+ok(poll_until(sub { -e "$dir2/pg_multimaster/comparisons" }), 'is recorded in a file of the node');
 $c->stop(2);
 run_as_server(pg_program('pg_ctl'), '-w', '-s', '-D', $dir2, '-o', "-c shared_preload_libraries=''", '-l', "$c->{dir}/alone", 'start');
 psql_ok($c->uri(2), 'DROP TABLE t');
@@ -76,7 +76,7 @@ is(psql_ok($c->uri(2) . ' application_name=mtm', 'SHOW maintenance_work_mem'), '
 is($c->query(1, 'SELECT kind FROM mtm.nodes() WHERE id = 2'), 'learner', 'before it has a vote');
 unlike(mtm_ok('it is rebuilt', @rebuild), qr/restarting/, 'without another restart');
 mtm_ok('a setting can be changed at once', 'config', 'set', 'geqo_effort=6', '-d', $c->uri(3));
-ok(poll_until(40, sub { $c->query(2, "SELECT current_setting('temp_buffers') || current_setting('geqo_effort')") eq '9MB6' }), 'it gets both settings');
+ok(poll_until(sub { $c->query(2, "SELECT current_setting('temp_buffers') || current_setting('geqo_effort')") eq '9MB6' }), 'it gets both settings');
 members_are('1 node online, 2 node online, 3 node online', 'under its number');
 is($c->query(1, "SELECT count(*) FROM pg_db_role_setting WHERE setconfig::text ~ 'rebuilding'"), 0, 'no rebuild remains recorded');
 is($c->query(2, "SELECT current_setting('work_mem') || current_setting('maintenance_work_mem')"), '7MB17MB', 'with its settings');
@@ -88,7 +88,7 @@ $c->is_identical('all nodes');
 # --- killed before it hands over what was in the way ---
 
 $c->stop(2);
-poll_until(30, sub { $c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 2') ne 'online' }) or timed_out('node 2 is still online');
+poll_until(sub { $c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 2') ne 'online' }) or timed_out('node 2 is still online');
 run_as_server('touch', "$dir2/pg_multimaster/notes.txt");
 mtm_until_step('KILL', 1, 'before-mtm', '^$', @rebuild);
 ok(-e "$dir2.rebuild/saved/pg_multimaster/notes.txt", "a user's file was set aside");
@@ -120,7 +120,7 @@ if ($pid == 0)
 	open STDERR, '>&', \*STDOUT or POSIX::_exit(1);
 	exec "$FindBin::Bin/../../../cli/mtm", 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes' or POSIX::_exit(1);
 }
-ok(poll_until(40, sub { -e "$dir3/base" }), 'the copy has begun');
+ok(poll_until(sub { -e "$dir3/base" }), 'the copy has begun');
 kill 'KILL', -$pid;
 waitpid $pid, 0;
 mtm_is('status', 4, qr/The rebuild of node 3 .* has not finished.*mtm node rebuild/s, 'status', '-d', $c->uri(1));
@@ -135,7 +135,7 @@ my $links_before = $links->();
 my $old_port = MtmServer::free_ports(1);
 run_as_server('rm', '-f', "$old/postmaster.pid");
 run_as_server(pg_program('pg_ctl'), '-w', '-s', '-D', $old, '-o', "-p $old_port -c multimaster.http_port=0", '-l', "$c->{dir}/booted", 'start');
-ok(poll_until(40, sub { (psql($c->uri(3) . " port=$old_port", 'SELECT 1'))[1] =~ /accepts no sessions.*was replaced by another server/ }),
+ok(poll_until(sub { (psql($c->uri(3) . " port=$old_port", 'SELECT 1'))[1] =~ /accepts no sessions.*was replaced by another server/ }),
 	'the replaced server is turned away, and says why');
 run_as_server(pg_program('pg_ctl'), '-w', '-s', '-D', $old, '-m', 'immediate', 'stop');
 is($links->(), $links_before, 'the new node has kept its links');

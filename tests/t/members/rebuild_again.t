@@ -48,7 +48,7 @@ if ($pid == 0)
 	open STDERR, '>&', \*STDOUT or POSIX::_exit(1);
 	exec "$FindBin::Bin/../../../cli/mtm", @rebuild or POSIX::_exit(1);
 }
-ok(poll_until(40, sub { !-e "$dir/global/pg_control" }), 'it is being compared');
+ok(poll_until(sub { !-e "$dir/global/pg_control" }), 'it is being compared');
 kill 'KILL', -$pid;
 waitpid $pid, 0;
 kill 'CONT', $checkpointer;
@@ -62,13 +62,13 @@ my $children = sub { map { split ' ', -e "/proc/$_" ? qx(pgrep -P $_) : '' } @_ 
 $sessions->query("SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE application_name = 'mtm'");
 kill 'STOP', $checkpointer;
 $pid = open my $output, '-|', 'sh', '-c', 'exec "$@" 2>&1', 'sh', "$FindBin::Bin/../../../cli/mtm", @rebuild or die "fork: $!";
-poll_until(40, sub { $sessions->query("SELECT count(*) FROM pg_stat_activity WHERE wait_event ~ '^Checkpoint(Start|Done)'") });
+poll_until(sub { $sessions->query("SELECT count(*) FROM pg_stat_activity WHERE wait_event ~ '^Checkpoint(Start|Done)'") });
 kill 'STOP', $postmaster;
 kill 'CONT', $checkpointer;
 my @workers;
-ok(poll_until(40, sub { (@workers = $children->($children->($pid))) == 3 }), 'it has workers');
+ok(poll_until(sub { (@workers = $children->($children->($pid))) == 3 }), 'it has workers');
 kill 'KILL', $workers[0];
-poll_until(40, sub { !grep { -e "/proc/$_" } @workers });
+poll_until(sub { !grep { -e "/proc/$_" } @workers });
 kill 'CONT', $postmaster;
 like(do { local $/; <$output> }, qr/a file comparison worker exited with code 137/, 'it does not go on without one');
 ok(!close $output && !-e "$dir/global/pg_control", 'and leaves no backup');

@@ -71,7 +71,7 @@ is(scalar(grep { /^the database in/ } @$damaged), 2, 'damaged: the databases are
 like("@$damaged", qr/local table public\.mine.*slot "barman"/, 'damaged: local tables and slots');
 shell('mv pg_control node2/global');
 $c->start(2);
-ok($c->wait_online(60), 'after the refusals it is still a node');
+ok($c->wait_online, 'after the refusals it is still a node');
 is(psql_ok(in_database(2, 'crm'), 'SELECT count(*) FROM leads') . $c->query(2, 'TABLE mine'), '1002', 'with its data');
 
 shell('mkdir node2.rebuild; echo mine > node2.rebuild/notes');
@@ -115,7 +115,7 @@ is($c->query(2, 'SHOW work_mem'), '77MB', 'the included settings are in effect')
 
 psql_ok($c->uri(2), 'DROP DATABASE crm');
 $c->stop(2);
-poll_until(40, sub { $c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 2') ne 'online' });
+poll_until(sub { $c->query(1, 'SELECT state FROM mtm.nodes() WHERE id = 2') ne 'online' });
 shell($scatter);
 my $said = mtm_ok('with nothing to lose it needs no --force', @rebuild);
 like($said, qr/differed, and were copied/, 'by what differs');

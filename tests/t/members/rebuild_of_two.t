@@ -21,9 +21,9 @@ is($c->query(1, "SELECT string_agg(id || ' ' || kind || ' ' || state, ', ' ORDER
 	'1 node online, 2 node online, 3 referee online', 'under its number');
 
 $c->kill(1);
-ok(poll_until(40, sub { ($c->try(2, 'INSERT INTO t VALUES (1)'))[1] eq '' }), 'and goes on with the referee when the other one is lost');
+ok(poll_until(sub { ($c->try(2, 'INSERT INTO t VALUES (1)'))[1] eq '' }), 'and goes on with the referee when the other one is lost');
 $c->start(1);
-$c->wait_online(60) or timed_out('node 1 does not come back');
+$c->wait_online or timed_out('node 1 does not come back');
 
 $c->home->query(1, 'SELECT mtm.drop_referee()');
 like(($c->command('node', 'rebuild', '--dir', $dir, '--from', $c->uri(1), '--yes', '--force'))[1], qr/would have no majority/,

@@ -33,7 +33,7 @@ my $moment = $c->query(2, 'SELECT clock_timestamp()');
 $c->query(1, 'DROP TABLE t');
 $c->sync;
 my $last_file = $c->query(2, 'SELECT pg_walfile_name(pg_switch_wal() - 1)');
-ok(poll_until(40, sub { $c->query(2, "SELECT last_archived_wal >= '$last_file' FROM pg_stat_archiver") eq 't' }), 'its WAL is kept');
+ok(poll_until(sub { $c->query(2, "SELECT last_archived_wal >= '$last_file' FROM pg_stat_archiver") eq 't' }), 'its WAL is kept');
 my $replicated = 'SELECT name FROM mtm.databases WHERE replicated ORDER BY name';
 my $databases = $c->query(1, $replicated);
 $c->compare_nodes;
@@ -49,7 +49,7 @@ print $f "recovery_target_time = '$moment'\nrecovery_min_apply_delay = 1\n";
 close $f;
 run_as_server('touch', "$dir/recovery.signal");
 pg_ctl('start');
-ok(wait_for(40, sub { (psql($server, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }), 'the server has the state of that moment');
+ok(poll_until(sub { (psql($server, 'SELECT pg_is_in_recovery()'))[1] eq 'f' }), 'the server has the state of that moment');
 is(psql_ok($server, "SELECT string_agg(what || n, ' ') FROM (SELECT what, count(*) AS n FROM t GROUP BY what ORDER BY what) q"), 'before200 since200', 'all rows');
 like(psql_ok($server, 'SELECT status_text FROM mtm.status()'), qr/copied from node 2/, 'and is in no cluster');
 

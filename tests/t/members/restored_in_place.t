@@ -49,8 +49,8 @@ for my $mode ('synchronous', 'eventual')
 	{
 		$pg_ctl->('start');
 	}
-	ok(poll_until(60, sub { $c->log(3) =~ /worker "purge".*exit code 1/ }), "$mode: a background worker fails");
-	ok(poll_until(60, sub { (eval { http_get($c->http_port(3), '/status')->{body} } // '') =~ /If its cluster still runs, replace/ }),
+	ok(poll_until(sub { $c->log(3) =~ /worker "purge".*exit code 1/ }), "$mode: a background worker fails");
+	ok(poll_until(sub { (eval { http_get($c->http_port(3), '/status')->{body} } // '') =~ /If its cluster still runs, replace/ }),
 		'HTTP does not advise creating a second cluster');
 
 	# No file of PostgreSQL shows any longer that it was restored
@@ -66,7 +66,7 @@ for my $mode ('synchronous', 'eventual')
 
 	my $remedy = $mode eq 'synchronous' ? qr/mtm node rebuild/ : qr/mtm\.part_node/;
 	my $status;
-	ok(poll_until(60, sub { ($status = (mtm('status', '-d', $c->uri(1)))[1]) =~ /promoted\s+copy/ }), 'the status names the cause');
+	ok(poll_until(sub { ($status = (mtm('status', '-d', $c->uri(1)))[1]) =~ /promoted\s+copy/ }), 'the status names the cause');
 	ok($status =~ $remedy && $status !~ /alter_node/, 'and the remedy') or diag($status);
 	like((mtm('status', '-d', $there))[1], $remedy, 'also on the copy');
 

@@ -27,20 +27,20 @@ sub becomes
 	my ($path, $expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $got = '';
-	poll_until(60, sub { ($got = codes($path)) eq $expected });
+	poll_until(sub { ($got = codes($path)) eq $expected });
 	return is($got, $expected, $name);
 }
 
 # --- all well ------------------------------------------------------------
 
 becomes('/read-write', '200 200 200', 'every node takes writes');
-ok(poll_until(60, sub { writers() == 1 }), 'one node is the writer');
+ok(poll_until(sub { writers() == 1 }), 'one node is the writer');
 my $writer;
 
 # A lease lasts half a second: when a processor is elsewhere as long, nobody is the writer for a moment
 for my $path (qw(/ /primary /master /leader))
 {
-	ok(poll_until(60, sub {
+	ok(poll_until(sub {
 		my ($now) = writers();
 		$writer = $now // return;
 		return http_status($port{$writer}, $path) == 200;
@@ -80,7 +80,7 @@ is($status->{state}, 'online', 'status: its state');
 my $cluster;
 
 # nobody is the writer in the first moment of a leader; what others are a node hears from them
-ok(poll_until(20, sub {
+ok(poll_until(sub {
 		$cluster = decode_json(http_get($port{2}, '/cluster')->{body});
 		return 1 == grep({ $_->{writer} } @{ $cluster->{members} }) && 3 == grep { $_->{state} eq 'online' } @{ $cluster->{members} };
 	}), 'cluster: one writer, all online');
@@ -93,7 +93,7 @@ $c->sync;
 $c->query(2, "INSERT INTO t1 VALUES ($_)") for 1 .. 5;
 my ($samples, $error);
 my $count;
-poll_until(20, sub {
+poll_until(sub {
 	($samples, $error) = parse_metrics(http_get($port{2}, '/metrics')->{body});
 	($count) = map { $samples->{$_} } grep { /^mtm_commit_latency_seconds_count.*phase="total"/ } keys %$samples;
 	return $error ne '' || ($count // 0) >= 5 && grep { /^mtm_commits_total\{.*node="2",outcome="committed"/ && $samples->{$_} >= 5 } keys %$samples;
@@ -122,7 +122,7 @@ isnt((parse_metrics($_))[1], '', 'a bad metric is found')
 	like($r->{header}{'content-security-policy'}, qr/^default-src 'none'; style-src 'self'; script-src 'self'/, 'page: policy');
 	is(scalar(() = $r->{body} =~ /<svg viewBox="0 0 1000 /g), 5, 'page: lanes and four plots');
 	unlike($r->{body}, qr{(?:src|href)="(?!/)|style=|<script>|\bon\w+="}, 'page: nothing from elsewhere, nothing inline');
-	ok(poll_until(20, sub { http_get($port{3}, '/', accept => 'text/html')->{body} =~ /All 3 nodes are online/ }), 'page: a sentence');
+	ok(poll_until(sub { http_get($port{3}, '/', accept => 'text/html')->{body} =~ /All 3 nodes are online/ }), 'page: a sentence');
 	like(http_get($port{3}, '/page.css')->{header}{'content-type'}, qr{^text/css}, 'page: style');
 	like(http_get($port{3}, '/page.js')->{header}{'content-type'}, qr{^text/javascript}, 'page: script');
 }
@@ -132,7 +132,7 @@ isnt((parse_metrics($_))[1], '', 'a bad metric is found')
 $c->query($writer, "SELECT mtm.set_service('draining')");
 is(http_status($port{$writer}, $_), 404, "draining: $_") for qw(/read-write /read-only /readiness);
 isnt(http_status($port{$writer}, '/writer'), 200, 'a draining node is not the writer');
-ok(poll_until(60, sub { my @w = writers(); @w == 1 && $w[0] != $writer }), 'the writer moves');
+ok(poll_until(sub { my @w = writers(); @w == 1 && $w[0] != $writer }), 'the writer moves');
 $c->query($writer, "SELECT mtm.set_service('out')");
 is(http_status($port{$writer}, $_), 503, "out: $_") for qw(/read-write /read-only /writer);
 is(http_status($port{$writer}, '/health'), 200, 'out: it still runs');
@@ -147,19 +147,19 @@ my $new = free_ports(1);
 	my $taken = IO::Socket::INET->new(LocalAddr => '127.0.0.1', LocalPort => $new, Listen => 5, ReuseAddr => 1) or die $!;
 	$c->query(3, "ALTER SYSTEM SET multimaster.http_port = $new");
 	$c->query(3, 'SELECT pg_reload_conf()');
-	ok(poll_until(30, sub { $c->log(3) =~ /the HTTP endpoint cannot listen on 127\.0\.0\.1:$new\n.*DETAIL:.*\n.*HINT: / }),
+	ok(poll_until(sub { $c->log(3) =~ /the HTTP endpoint cannot listen on 127\.0\.0\.1:$new\n.*DETAIL:.*\n.*HINT: / }),
 		'a port in use is logged, with a hint');
 	ok(http_get($old, '/health')->{refused}, 'the old port is closed');
 	close $taken;
 }
-ok(poll_until(30, sub { http_status($new, '/read-write') == 200 }), 'and taken as soon as it is free');
+ok(poll_until(sub { http_status($new, '/read-write') == 200 }), 'and taken as soon as it is free');
 $port{3} = $new;
 $c->query(3, 'ALTER SYSTEM SET multimaster.http_port = 0');
 $c->query(3, 'SELECT pg_reload_conf()');
-ok(poll_until(30, sub { http_get($new, '/health')->{refused} }), 'port 0: no endpoint');
+ok(poll_until(sub { http_get($new, '/health')->{refused} }), 'port 0: no endpoint');
 $c->query(3, "ALTER SYSTEM SET multimaster.http_port = $new");
 $c->query(3, 'SELECT pg_reload_conf()');
-ok(poll_until(30, sub { http_status($new, '/read-write') == 200 }), 'and back');
+ok(poll_until(sub { http_status($new, '/read-write') == 200 }), 'and back');
 
 # its own process ends: it comes back, and nothing else ends with it
 my $started = $c->query(3, 'SELECT pg_postmaster_start_time()');
@@ -167,8 +167,8 @@ my $backend = $c->session(3);
 $backend->query('SELECT 1');
 my $pid = $c->worker_pid(3, 'http');
 kill 'TERM', $pid;
-ok(poll_until(30, sub { !-e "/proc/$pid" }), 'the worker ends when told to');
-ok(poll_until(30, sub { http_status($new, '/read-write') == 200 }), 'and is started anew');
+ok(poll_until(sub { !-e "/proc/$pid" }), 'the worker ends when told to');
+ok(poll_until(sub { http_status($new, '/read-write') == 200 }), 'and is started anew');
 is($backend->query('SELECT 2'), '2', 'nobody else noticed');
 $backend->close;
 
@@ -184,7 +184,7 @@ $backend->close;
 	close $f;
 	my @ctl = as_server_user(pg_program('pg_ctl'), '-D', "$dir/d", '-l', "$dir/log", '-s', '-w');
 	system(@ctl, 'start') == 0 or die "the standby did not start";
-	ok(poll_until(30, sub { http_status($http, '/replica') == 200 }), 'standby: /replica');
+	ok(poll_until(sub { http_status($http, '/replica') == 200 }), 'standby: /replica');
 	is(http_status($http, $_), 200, "standby: $_")
 		for '/replica?lag=16MB&replication_state=streaming', qw(/read-only /readiness /asynchronous /health /liveness /metrics);
 	is(http_status($http, $_), 503, "standby: $_") for qw(/ /read-write /writer /read-only-sync);
@@ -211,7 +211,7 @@ for my $garbage ("\0\1\2\3\377" x 100, "GET\r\n\r\n", "GET / HTTP/9.9\r\n\r\n", 
 	local $SIG{PIPE} = 'IGNORE';
 	syswrite $s, $garbage;
 	shutdown $s, 1;
-	my $r = http_read($s, 20);
+	my $r = http_read($s);
 	ok($r->{status} == 0 || $r->{status} >= 400, "garbage gets $r->{status}");
 }
 $alive->('after garbage');
@@ -238,7 +238,7 @@ $alive->('after large headers');
 	syswrite $slow, "GET / HTTP/1.1\r\n";
 	my $began = time;
 	local $SIG{PIPE} = 'IGNORE';
-	my $closed = poll_until(60, sub {
+	my $closed = poll_until(sub {
 		sleep 0.3;
 		return 1 unless syswrite $slow, 'X';
 		return IO::Select->new($slow)->can_read(0);
@@ -250,15 +250,15 @@ $alive->('after large headers');
 # --- a node without majority ---------------------------------------------
 
 $c->kill($_) for 2, 3;
-ok(poll_until(60, sub { http_status($port{1}, '/read-write') == 503 }), 'without a majority: 503');
+ok(poll_until(sub { http_status($port{1}, '/read-write') == 503 }), 'without a majority: 503');
 is(http_status($port{1}, $_), 503, "without a majority: $_") for qw(/writer /read-only /readiness);
 is(http_status($port{1}, '/health'), 200, 'without a majority: it still runs');
-ok(poll_until(60, sub { decode_json(http_get($port{1}, '/status')->{body})->{state} eq 'isolated' }), 'and says why');
-ok(poll_until(20, sub { http_get($port{1}, '/', accept => 'text/html')->{body} =~ /cannot reach a majority/ }), 'so does the page');
+ok(poll_until(sub { decode_json(http_get($port{1}, '/status')->{body})->{state} eq 'isolated' }), 'and says why');
+ok(poll_until(sub { http_get($port{1}, '/', accept => 'text/html')->{body} =~ /cannot reach a majority/ }), 'so does the page');
 $c->start;
-ok($c->wait_online(90), 'all come back');
+ok($c->wait_online, 'all come back');
 becomes('/read-write', '200 200 200', 'and take writes');
-ok(poll_until(60, sub { writers() == 1 }), 'one of them is the writer');
+ok(poll_until(sub { writers() == 1 }), 'one of them is the writer');
 like(http_get($port{1}, '/history')->{body}, qr/"node 2 lost"|"text": "node 2 lost"/, 'the history tells of it');
 
 # --- many requests -------------------------------------------------------
@@ -288,7 +288,7 @@ like(http_get($port{1}, '/history')->{body}, qr/"node 2 lost"|"text": "node 2 lo
 				my $ahead = $n / 1000 - (time - $start);
 				sleep $ahead if $ahead > 0.005;
 				syswrite $s, "HEAD /read-write HTTP/1.1\r\nHost: x\r\n\r\n";
-				http_read($s, 20, 1)->{status} == 200 ? $n++ : $bad++;
+				http_read($s, $TIMEOUT, 1)->{status} == 200 ? $n++ : $bad++;
 			}
 		}
 		syswrite $writer_end, sprintf("%d %d %.1f\n", $n, $bad, $n / (time - $start));

@@ -47,7 +47,7 @@ sub reports
 	for my $name (qw(SQL HTTP mtm))
 	{
 		my $found;
-		poll_until(90, sub {
+		poll_until(sub {
 			$found = codes($source{$name}->($name eq 'mtm' ? $mtm_node // $node : $node));
 			return $found eq $expected && ($name ne 'mtm' || $exit_code == $exit);
 		});
@@ -87,7 +87,7 @@ sub cannot_apply
 	$c->query(1, "INSERT INTO t VALUES ('secret')");
 	for my $name (qw(SQL HTTP mtm))
 	{
-		ok(poll_until(90, sub { codes($source{$name}->($name eq 'mtm' ? 1 : 2)) =~ /\b$code:2/ }), "$name: $code");
+		ok(poll_until(sub { codes($source{$name}->($name eq 'mtm' ? 1 : 2)) =~ /\b$code:2/ }), "$name: $code");
 	}
 	like(join(' ', map { $_->{problem} } grep { $_->{code} eq $code } mtm_problems($c->uri(1))), qr/^Node 2 (?!.*Node 2).*value secret/,
 		'mtm has the cause from that node, once');
@@ -95,7 +95,7 @@ sub cannot_apply
 	if ($code eq 'merge_blocked')
 	{
 		# Node 2 closes its connection after each failed attempt.
-		ok(poll_until(90, sub { $c->query(2, q{SELECT NOT connected AND NOT EXISTS (SELECT FROM mtm.problems() WHERE node = 1)
+		ok(poll_until(sub { $c->query(2, q{SELECT NOT connected AND NOT EXISTS (SELECT FROM mtm.problems() WHERE node = 1)
 			FROM mtm.nodes() WHERE id = 1}) eq 't' }), 'the origin of the row is not blamed');
 		is(($c->command('sandbox', 'status', $c->{dir}))[0], 4, 'mtm sandbox status reports it too');
 	}
@@ -122,7 +122,7 @@ $c->query($_, "SELECT mtm.set_service('active')") for 2, 3;
 
 $c->query(2, $_) for "SELECT pg_create_physical_replication_slot('forgotten', true)",
   "ALTER SYSTEM SET archive_command = 'false'", 'SELECT pg_reload_conf()';
-poll_until(90, sub {
+poll_until(sub {
 	$c->query(2, "SELECT pg_create_restore_point('filler'), pg_switch_wal()");
 	return $c->query(2, q{SELECT pg_current_wal_lsn() - restart_lsn > 32 * 1024 * 1024 AND failed_count > 0
 		FROM pg_replication_slots, pg_stat_archiver}) eq 't';
@@ -133,7 +133,7 @@ like(sql_json(2), qr/forgotten/, 'SQL names the slot');
 unlike(anonymous(2), qr/forgotten/, 'HTTP does not');
 like(anonymous(2), qr/>physical<.*"risk">inactive<.*"kind": "physical", "state": "inactive", "retained_bytes": \d{8}/s, 'but lists it');
 $c->query(2, $_) for "SELECT pg_drop_replication_slot('forgotten')", 'ALTER SYSTEM RESET archive_command', 'SELECT pg_reload_conf()';
-poll_until(90, sub {
+poll_until(sub {
 	$c->query(2, "SELECT pg_create_restore_point('wakes the archiver'), pg_switch_wal()");
 	return $c->query(2, 'SELECT last_archived_time > last_failed_time FROM pg_stat_archiver') eq 't';
 });
@@ -194,7 +194,7 @@ open my $f, '>', $hba or die $!;
 print $f "host all clerk 127.0.0.1/32 reject\n", @rules;
 close $f or die $!;
 $c->query(2, 'SELECT pg_reload_conf()');
-ok(poll_until(90, sub { codes(mtm_problems($c->uri(1) . ' user=clerk')) eq 'cannot_log_in:2' }), 'another node refuses the role');
+ok(poll_until(sub { codes(mtm_problems($c->uri(1) . ' user=clerk')) eq 'cannot_log_in:2' }), 'another node refuses the role');
 is($exit_code, 4, 'a node that was not checked does not pass for healthy');
 
 # --- nodes that are down -------------------------------------------------

@@ -23,7 +23,7 @@ sub says
 {
 	my ($pattern, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return ok(poll_until(30, sub { status() =~ $pattern }), $name) || diag("exit code $code\n$text");
+	return ok(poll_until(sub { status() =~ $pattern }), $name) || diag("exit code $code\n$text");
 }
 
 # Runs the command that is named below that problem
@@ -99,7 +99,7 @@ $c->stop(3);
 is(($c->mtm('node', 'drop', 3))[0], 0, 'node 3 is dropped while it is away');
 $c->start(3);
 my $at = $c->uri(3) . " password=7h9";
-ok(poll_until(30, sub { ($code, $text) = $c->command('status', '-d', $at); $text =~ /^Node 3 was dropped from the cluster: nodes 1 and 2 no longer list it as a member/ }),
+ok(poll_until(sub { ($code, $text) = $c->command('status', '-d', $at); $text =~ /^Node 3 was dropped from the cluster: nodes 1 and 2 no longer list it as a member/ }),
 	'it is told so when it comes back') or diag($text);
 is($code, 5, 'exit code');
 unlike($text, qr/network|7h9/, 'and nobody looks for a fault in the network');

@@ -17,7 +17,7 @@ sub page_says
 {
 	my ($node, $pattern, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return ok(poll_until(30, sub {
+	return ok(poll_until(sub {
 		$page = http_get($c->http_port($node), '/', accept => 'text/html')->{body};
 		return $page =~ $pattern;
 	}), $name) || diag($page =~ s/<svg.*?<\/svg>//gsr);

@@ -49,7 +49,7 @@ sub look
 sub says
 {
 	my ($sentence) = @_;
-	return poll_until(60, sub { http_get($port, '/', accept => 'text/html')->{body} =~ $sentence });
+	return poll_until(sub { http_get($port, '/', accept => 'text/html')->{body} =~ $sentence });
 }
 
 $c->query(1, 'CREATE TABLE t (i int PRIMARY KEY, n int)');
@@ -91,7 +91,7 @@ like($dom, qr/class="why bad">.*Connection refused\..*mtm node drop 3</, 'lost: 
 like($dom, qr/class="s-unreachable"/, 'lost: a red stretch');
 like($dom, qr/class="shade"/, 'lost: the plots are shaded');
 $c->start(3);
-ok($c->wait_online(90), 'it comes back');
+ok($c->wait_online, 'it comes back');
 says(qr/All 3 nodes are online/);
 sleep 3;
 $dom = look('3-back');

@@ -18,7 +18,7 @@ sub waits_for
 	my $expected = 'Extension ' . ($named ? $name : 'Extension');
 	my $seen;
 
-	poll_until(60, sub {
+	poll_until(sub {
 		$seen = $c->query($node, "SELECT wait_event_type || ' ' || wait_event FROM pg_stat_activity WHERE $who");
 		return $seen eq $expected;
 	});
@@ -45,7 +45,7 @@ my $writer = $c->session(1);
 my ($reader, $committer) = map { $c->relaxed_session(2) } 1, 2;
 $writer->query(q{SET multimaster.commit_wait = 'all'});
 $writer->send('INSERT INTO t VALUES (1)');
-poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") })
+poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'") })
 	or timed_out('node 2 does not run the trigger');
 waits_for(1, "pid = $writer->{backend}", 'MultimasterAllNodes');
 

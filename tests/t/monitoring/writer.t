@@ -48,7 +48,7 @@ sub writer_other_than
 {
 	my ($not) = @_;
 	my @w;
-	poll_until(60, sub { @w = writers(); @w == 1 && $w[0] != $not });
+	poll_until(sub { @w = writers(); @w == 1 && $w[0] != $not });
 	return $w[0] // 0;
 }
 
@@ -59,7 +59,7 @@ sub writer_is
 	my ($expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my @w;
-	poll_until(30, sub { @w = writers() });
+	poll_until(sub { @w = writers() });
 	return is(join(',', @w), $expected, $name);
 }
 
@@ -70,12 +70,12 @@ ok($writer, 'there is a writer');
 # its consensus worker hangs, its endpoint does not
 my $pid = $c->worker_pid($writer, 'consensus');
 kill 'STOP', $pid;
-ok(poll_until(30, sub { http_status($port{$writer}, '/writer') == 503 }), 'a hanging leader is not the writer');
+ok(poll_until(sub { http_status($port{$writer}, '/writer') == 503 }), 'a hanging leader is not the writer');
 my $next = writer_other_than($writer);
 ok($next, 'another node becomes it');
 sleep 1;
 kill 'CONT', $pid;
-ok($c->wait_online(60), 'the old one is back');
+ok($c->wait_online, 'the old one is back');
 sleep 1;
 writer_is($next, 'and not the writer');
 $changes++;
@@ -86,7 +86,7 @@ $c->kill($writer, 'STOP');
 $next = writer_other_than($writer);
 ok($next, 'a stopped node is replaced');
 $c->kill($writer, 'CONT');
-ok($c->wait_online(60), 'it goes on');
+ok($c->wait_online, 'it goes on');
 writer_is($next, 'and is not the writer');
 $changes++;
 
@@ -106,15 +106,15 @@ $c->kill($writer);
 $next = writer_other_than($writer);
 ok($next, 'a dead node is replaced');
 $c->start($writer);
-ok($c->wait_online(60), 'it comes back');
+ok($c->wait_online, 'it comes back');
 $changes++;
 
 # no majority
 my @others = grep { $_ != $next } $c->nodes;
 $c->kill($_) for @others;
-ok(poll_until(30, sub { http_status($port{$next}, '/writer') == 503 }), 'without a majority nobody is the writer');
+ok(poll_until(sub { http_status($port{$next}, '/writer') == 503 }), 'without a majority nobody is the writer');
 $c->start;
-ok($c->wait_online(60), 'all are back');
+ok($c->wait_online, 'all are back');
 ok(writer_other_than(0), 'and one is the writer');
 $changes++;
 

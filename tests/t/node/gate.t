@@ -61,13 +61,13 @@ sub login { my ($options) = @_; return scalar qx(psql -XAtqwc 'SELECT 1' 'host=1
 sub hosts_tried { my ($options) = @_; return scalar(() = login($options) =~ /FATAL:/g); }
 my @denied = ('dbname=unknown', 'dbname=unknown user=watcher', 'user=guarded password=new', 'user=missing password=new', 'user=outsider',
 	'dbname=postgres user=unknown', 'dbname=postgres user=barred', 'dbname=postgres user=limited', 'dbname=template1 user=watcher', 'dbname=template0');
-poll_until(20, sub { hosts_tried('user=outsider') }) or timed_out('pg_hba.conf is not reloaded');
+poll_until(sub { hosts_tried('user=outsider') }) or timed_out('pg_hba.conf is not reloaded');
 is(hosts_tried($_), 1, "the refusal of an online node is final: $_") for @denied;
 
 # --- isolated ------------------------------------------------------------
 
 $c->kill($_) for 2, 3;
-ok(poll_until(20, sub { $c->status_of(1) eq 'isolated' }), 'without the others node 1 is isolated');
+ok(poll_until(sub { $c->status_of(1) eq 'isolated' }), 'without the others node 1 is isolated');
 
 my (undef, $error) = $c->try(1, 'SELECT 1');
 like($error, qr/FATAL:  this node accepts no sessions: it has no connection to a majority of the cluster/,
@@ -127,7 +127,7 @@ like(qx(psql -XAtqc 'SELECT 1' '@{[ $c->uri(1) =~ s/dbname=\w+/dbname=postgres/r
 # --- and back ------------------------------------------------------------
 
 $c->start($_) for 2, 3;
-ok($c->wait_online(60), 'with the others back node 1 is online');
+ok($c->wait_online, 'with the others back node 1 is online');
 is($before->query('SELECT count(*) FROM shared'), 10, 'an old session goes on');
 is($before->query('INSERT INTO shared VALUES (11) RETURNING a'), 11, 'and writes');
 is(($c->try(1, 'SELECT count(*) FROM shared'))[0], 11, 'a new one is let in');
@@ -152,7 +152,7 @@ for my $round (1 .. 3)
 	$c->start(3);
 	my ($seen, $refusals, $refusal) = ('', 0, '');
 	my $landed = '';
-	poll_until(30, sub {
+	poll_until(sub {
 		my $node = lands_on(3, 2);
 		$landed = $node if $node !~ /^[23]$/;
 		my ($rows, $failure) = $c->try(3, 'SELECT max(a) FROM progress');
@@ -170,7 +170,7 @@ for my $round (1 .. 3)
 	is($landed, '', 'which a list of hosts gets around');
 	$c->query(3, 'TRUNCATE progress');
 }
-ok($c->wait_online(60), 'all online');
+ok($c->wait_online, 'all online');
 $c->is_identical('at the end');
 
 done_testing();

@@ -199,18 +199,18 @@ for (
 # --- now a right one -----------------------------------------------------
 
 must_run($servers[0], init(map { "$_ password=Sesame-0" } @uris));
-ok(poll_until(30, sub {
+ok(poll_until(sub {
 		!grep { (run_sql($_, 'SELECT status FROM mtm.status()'))[1] ne 'online' } @servers
 	}), 'a right call works after all that');
 must_run($servers[0], 'CREATE TABLE t (a int PRIMARY KEY)');
 must_run($servers[0], 'INSERT INTO t VALUES (1)');
-ok(poll_until(20, sub { (run_sql($servers[2], 'SELECT a FROM t'))[1] eq '1' }), 'and replicates');
+ok(poll_until(sub { (run_sql($servers[2], 'SELECT a FROM t'))[1] eq '1' }), 'and replicates');
 # clusters of earlier releases can have different owners
 must_run($servers[0], "SET allow_system_table_mods = on; UPDATE pg_database SET datdba = 'app'::regrole WHERE datname = 'mydb'");
 must_run($servers[0], 'SET ROLE app; CREATE SCHEMA apps; CREATE TABLE apps.t (a int)');
-ok(poll_until(20, sub { (run_sql($servers[2], 'SELECT count(*) FROM apps.t'))[1] eq '0' }), 'a schema of the owner that only one has');
+ok(poll_until(sub { (run_sql($servers[2], 'SELECT count(*) FROM apps.t'))[1] eq '0' }), 'a schema of the owner that only one has');
 must_run($servers[1], 'ALTER DATABASE mydb OWNER TO app');	# the final comparison wants the same owner
-ok(poll_until(30, sub { must_run($servers[0], 'SELECT mtm.ping()') eq 't' }), 'ping');
+ok(poll_until(sub { must_run($servers[0], 'SELECT mtm.ping()') eq 't' }), 'ping');
 
 # --- passwords: in the log of the server where they are typed, if it logs that ----
 
@@ -240,7 +240,7 @@ for my $typed (0 .. 2)
 	ok(!-e "$fresh->{data}/pg_multimaster/node", 'peer is in a cluster already: leaves nothing');
 }
 must_run($servers[1], 'INSERT INTO t VALUES (2)');
-ok(poll_until(20, sub { (run_sql($servers[0], 'SELECT count(*) FROM t'))[1] eq '2' }),
+ok(poll_until(sub { (run_sql($servers[0], 'SELECT count(*) FROM t'))[1] eq '2' }),
 	'the cluster goes on after that');
 
 # --- settings with which a server does not start -------------------------

@@ -13,7 +13,7 @@ my $c = MtmCluster->new(in_home => 1, set => [ map { "multimaster.$_" } qw(heart
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY)');
 $c->stop(3);
 $c->start(3);
-ok($c->wait_online(60), 'the node returns');
+ok($c->wait_online, 'the node returns');
 
 sub login { my $uri = $c->uri(3) . " @_"; return scalar qx(psql -XAtq -d "$uri" -c '' 2>&1); }
 
@@ -21,7 +21,7 @@ my $applier = $c->worker_pid(3, 'applier');
 my $observer = $c->relaxed_session(3);
 $c->pause_appliers(3);
 $c->query(1, 'INSERT INTO t VALUES (1)');
-ok(poll_until(10, sub { login('dbname=missing') =~ /this node accepts no sessions/ }), 'while it is behind, it does not claim that a database is missing');
+ok(poll_until(sub { login('dbname=missing') =~ /this node accepts no sessions/ }), 'while it is behind, it does not claim that a database is missing');
 like(login('user=missing'), qr/this node accepts no sessions/, 'or a role');
 is(login(), '', 'other logins succeed');
 is($observer->query('SELECT status FROM mtm.status()'), 'online', 'it is online meanwhile');
@@ -32,11 +32,11 @@ like(login('dbname=missing'), qr/database "missing" does not exist/, "when it ha
 
 # What it knew of its former cluster must not make an asynchronous node seem behind.
 $c->stop($_) for 1, 2;
-ok(poll_until(60, sub { $observer->query('SELECT status FROM mtm.status()') ne 'online' }), 'it loses its majority');
+ok(poll_until(sub { $observer->query('SELECT status FROM mtm.status()') ne 'online' }), 'it loses its majority');
 $observer->query('SELECT mtm.node_forget(cluster_id) FROM mtm.status()');
 $c->query(3, $_) for 'DROP TABLE t', 'ALTER ROLE postgres SET multimaster.read_consistency = local';
 $c->query(3, "SELECT mtm.create_cluster('three', '@{[ $c->uri(3) ]}')");
-ok(poll_until(30, sub { $observer->query('SELECT status FROM mtm.status()') eq 'online' }), 'and becomes an asynchronous cluster without a restart');
+ok(poll_until(sub { $observer->query('SELECT status FROM mtm.status()') eq 'online' }), 'and becomes an asynchronous cluster without a restart');
 like(login('dbname=missing'), qr/database "missing" does not exist/, "whose error is PostgreSQL's");
 
 done_testing();

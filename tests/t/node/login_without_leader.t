@@ -19,9 +19,9 @@ like(login(), qr/database "missing" does not exist/, "with a leader, the error i
 my $observer = $c->relaxed_session(3);
 my @workers = map { $c->worker_pid($_, 'consensus') } 1, 2;
 kill 'STOP', @workers;
-ok(poll_until(30, sub { $observer->query('SELECT coalesce(leader_id, 0) FROM mtm.status()') eq '0' }), 'the node loses its leader');
+ok(poll_until(sub { $observer->query('SELECT coalesce(leader_id, 0) FROM mtm.status()') eq '0' }), 'the node loses its leader');
 like(login(), qr/this node accepts no sessions/, 'and sends the client to another node');
 kill 'CONT', @workers;
-ok($c->wait_online(30), 'all nodes return');
+ok($c->wait_online, 'all nodes return');
 
 done_testing();

@@ -47,7 +47,7 @@ for my $node ($c->nodes)
 }
 $c->stop;
 $c->start;
-ok($c->wait_online(60), 'all nodes come back');
+ok($c->wait_online, 'all nodes come back');
 is($c->query(2, q{SELECT count(*) > 0, count(*) FILTER (WHERE name <> 'psql') FROM logins}), 't|0',
 	'it notes the sessions of clients only');
 $c->query(1, 'DROP EVENT TRIGGER note');

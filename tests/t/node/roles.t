@@ -17,7 +17,7 @@ my $c = MtmCluster->new(nodes => 2, referee => 1, in_home => 1);
 sub leader
 {
 	my $id;
-	poll_until(60, sub { ($id = ($c->try(1, 'SELECT leader_id FROM mtm.status()'))[0]) =~ /^[12]$/ }) or timed_out('no node leads');
+	poll_until(sub { ($id = ($c->try(1, 'SELECT leader_id FROM mtm.status()'))[0]) =~ /^[12]$/ }) or timed_out('no node leads');
 	return $id;
 }
 
@@ -40,14 +40,14 @@ sub links_are
 	my ($member, $roles, $name) = @_;
 	my $query = "SELECT string_agg(usename, ' ' ORDER BY query) FROM pg_stat_activity WHERE query LIKE 'link of node %'";
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return ok(poll_until(30, sub { ($c->try_anyway($member, $query))[0] eq $roles }), $name);
+	return ok(poll_until(sub { ($c->try_anyway($member, $query))[0] eq $roles }), $name);
 }
 
 # Only a superuser could forward this to the leader
 sub switch_to
 {
 	my ($member, $option) = @_;
-	$c->wait_online(60, 1, 2, 'referee') or timed_out('the members are not online');
+	$c->wait_online(1, 2, 'referee') or timed_out('the members are not online');
 	return $c->query(leader(), sprintf q{SELECT mtm.alter_node(%d, '%s')}, $member eq 'referee' ? 3 : $member, $c->uri($member) =~ s/user=\S+/$option/r);
 }
 
@@ -57,7 +57,7 @@ $c->sync;
 $c->set_leader(1);
 switch_to($_, 'user=member') for 2, 'referee';
 links_are($_, 'member member', "$_ accepts a role that it learns of only over that link") for 2, 'referee';
-ok($c->wait_online(60, 1, 2, 'referee'), 'all are online');
+ok($c->wait_online(1, 2, 'referee'), 'all are online');
 
 # ---- every function ----
 
@@ -83,11 +83,11 @@ for my $role (qw(ordinary monitor signaler postgres))
 }
 my $ordinary = login(1, 'ordinary');
 $victim{ordinary}->send('SELECT pg_sleep(600)');
-ok(poll_until(60, sub { $ordinary->query("SELECT mtm.cancel_backend(node, pid) FROM mtm.sessions WHERE wait_event = 'PgSleep'") eq 't' }), 'a cancel is sent');
+ok(poll_until(sub { $ordinary->query("SELECT mtm.cancel_backend(node, pid) FROM mtm.sessions WHERE wait_event = 'PgSleep'") eq 't' }), 'a cancel is sent');
 is($victim{ordinary}->received_state, '57014', 'and arrives');
 is($ordinary->state("SELECT mtm.terminate_backend(2, $pid{postgres})"), '42501', "a superuser's session is protected");
 is($c->query(1, "SELECT mtm.terminate_backend(2, $_)"), 't', 'a session is terminated') for values %pid;
-ok(poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE pid IN ($pid{ordinary}, $pid{postgres})") == 0 }), 'they are gone');
+ok(poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE pid IN ($pid{ordinary}, $pid{postgres})") == 0 }), 'they are gone');
 is($c->query(1, "SELECT mtm.terminate_backend(2, $pid{ordinary})"), 'f', 'a second attempt finds nothing');
 is($ordinary->state('SELECT mtm.cancel_backend(3, 1)'), '22023', 'a referee has no sessions');
 $ordinary->close;
@@ -139,7 +139,7 @@ sub edit_hba
 	my ($script, $admits) = @_;
 	run_as_server('sed', '-i', $script, $c->data_directory(2) . '/pg_hba.conf');
 	$c->query(2, 'SELECT pg_reload_conf()');
-	return poll_until(30, sub { (replication_command('user=member', 'SELECT') == 0) == $admits }) || timed_out('pg_hba.conf is not reloaded');
+	return poll_until(sub { (replication_command('user=member', 'SELECT') == 0) == $admits }) || timed_out('pg_hba.conf is not reloaded');
 }
 edit_hba('1i host all member all reject', 0);
 like(($c->command(qw(node rebuild --yes --allow-online --dir), $c->data_directory(1), '--from', $c->uri(2)))[1],
@@ -169,7 +169,7 @@ $c->stop;
 start_with_service($_) for 1, 2, 'referee';
 switch_to(2, 'service=peer');
 links_are(2, 'from_1 from_referee', 'each member links with the role of its service file');
-ok($c->wait_online(60), 'the nodes are online');
+ok($c->wait_online, 'the nodes are online');
 is(($c->try(1, $_))[1], '', $_) for 'ALTER TABLE t ADD x int', 'VACUUM FULL t';
 like(($c->try(1, "ALTER ROLE from_1 $_"))[1], qr/^55006/, "a role from a service file is guarded against $_") for 'NOLOGIN', 'CONNECTION LIMIT 0';
 is(login(2, 'from_2')->state($act), '', 'a node can log in to itself');
@@ -178,14 +178,14 @@ is(login(2, $_)->state('CALL mtm.peer_link(1, 0, 0)'), '42501', "$_ is refused")
 # ---- the role changes while a member is down ----
 
 $c->stop('referee');
-ok($c->wait_online(60), 'the nodes work without the referee');
+ok($c->wait_online, 'the nodes work without the referee');
 $c->query(leader(), sprintf q{SELECT mtm.alter_node(2, '%s')}, $c->uri(2));
 $c->stop(2);
 $c->stop(1);
 start_with_service($_) for 2, 'referee';
 links_are(2, 'postgres', 'it comes back with the former role, and learns the new one');
-ok($c->wait_online(60, 2, 'referee'), 'the two form a majority');
+ok($c->wait_online(2, 'referee'), 'the two form a majority');
 start_with_service(1);
-ok($c->wait_online(60), 'all are online again');
+ok($c->wait_online, 'all are online again');
 
 done_testing();

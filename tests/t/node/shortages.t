@@ -16,7 +16,7 @@ $cluster->query(1, 'CREATE DATABASE shop');
 my $c = $cluster->in_database('shop');
 $c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY, n int)');
 $_->query(1, 'CREATE TABLE fact WITH (parallel_workers = 8) AS SELECT generate_series(1, 20000) AS n') for $c, $cluster->home;
-my ($one, $three) = map { $c->session($_, setup => ["SET statement_timeout = '30s'"]) } 1, 3;
+my ($one, $three) = map { $c->session($_, setup => ["SET statement_timeout = '$TIMEOUT s'"]) } 1, 3;
 
 sub works
 {
@@ -75,7 +75,7 @@ sub occupy
 # They run in another database, because an index build waits for old snapshots
 my @reports = map { $cluster->home->session($_, setup => [ map { "SET $_" }
 	qw(max_parallel_workers_per_gather=8 parallel_setup_cost=0 parallel_tuple_cost=0) ]) } 1, 3;
-$_->send('SELECT count(pg_sleep(100)) FROM fact') for @reports;
+$_->send('SELECT count(pg_sleep(3600)) FROM fact') for @reports;
 $c->wait_until_waits($_, "wait_event = 'PgSleep'") for @reports;
 ddl_works('no worker slot');
 is($three->state("SELECT nextval('t_id_seq')"), '', 'no worker slot: nextval() on node 3');
@@ -88,11 +88,11 @@ $_->close for @reports;
 my $of_nodes = "SELECT count(*) FROM pg_stat_activity WHERE client_port IS NOT NULL AND application_name LIKE 'multimaster%'";
 $c->set_leader(1);
 $c->stop(2);
-poll_until(30, sub { $one->query($of_nodes) + $three->query($of_nodes) == 2 }) or timed_out('sessions of nodes remain');
+poll_until(sub { $one->query($of_nodes) + $three->query($of_nodes) == 2 }) or timed_out('sessions of nodes remain');
 my @crowd = occupy(3);
 my @more = occupy(1);
 $c->start(2);
-ok(poll_until(60, sub { ($c->try(2, 'TABLE t'))[1] eq '' }), 'a restarted node rejoins full survivors');
+ok(poll_until(sub { ($c->try(2, 'TABLE t'))[1] eq '' }), 'a restarted node rejoins full survivors');
 $_->close for @more;
 ddl_works('no connection');
 locks_exclude_writers('no connection', '');
@@ -111,7 +111,7 @@ $_->close for @lockers, @crowd;
 # --- a smart shutdown waits for one session ---
 
 kill 'TERM', ($c->pids(3))[0];
-poll_until(30, sub { $three->query($of_nodes) == 2 && ($c->try(3, 'SELECT'))[1] =~ /shutting down/ }) or timed_out('no shutdown');
+poll_until(sub { $three->query($of_nodes) == 2 && ($c->try(3, 'SELECT'))[1] =~ /shutting down/ }) or timed_out('no shutdown');
 ddl_works('smart shutdown');
 # Without the table lock, the update has taken its snapshot before the wait, and must not go on with it
 locks_exclude_writers('smart shutdown', '40001');
@@ -135,7 +135,7 @@ works('a writer is in the way', 'TRUNCATE t; ALTER TABLE t ADD more int; COMMIT'
 is($three->received_state, '40001', 'and has to retry');
 
 $three->close;
-ok(poll_until(60, sub { !-e $c->data_directory(3) . '/postmaster.pid' }), 'the server stops, although a link has a WAL sender slot');
+ok(poll_until(sub { !-e $c->data_directory(3) . '/postmaster.pid' }), 'the server stops, although a link has a WAL sender slot');
 $c->start(3);
-ok($c->wait_online(60), 'and comes back');
+ok($c->wait_online, 'and comes back');
 done_testing;

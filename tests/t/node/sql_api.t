@@ -37,7 +37,7 @@ sub all_know
 {
 	my ($name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return ok(poll_until(30, sub { !grep { $c->query($_, 'SELECT mtm.ping()') ne 't' } $c->nodes }), $name);
+	return ok(poll_until(sub { !grep { $c->query($_, 'SELECT mtm.ping()') ne 't' } $c->nodes }), $name);
 }
 
 all_know('all nodes know that all are online');
@@ -55,7 +55,7 @@ for my $node ($c->nodes)
 $c->query(1, sprintf 'SELECT mtm.alter_node(2, $$%s password=sesame$$)', $c->uri(2));
 for my $node ($c->nodes)
 {
-	ok(poll_until(30, sub { $c->count_in_entries($node, 'password=sesame') }), "node $node: has stored a password");
+	ok(poll_until(sub { $c->count_in_entries($node, 'password=sesame') }), "node $node: has stored a password");
 	unlike($c->query($node, 'SELECT string_agg(conninfo, $$ $$) FROM mtm.nodes()'), qr/sesame/, "node $node: and does not show it");
 }
 all_know('the nodes are connected again');
@@ -72,7 +72,7 @@ for my $i (1 .. 300)
 	my $reader = $s{ 1 + ($i + 1) % 3 };
 	$writer->query("INSERT INTO t VALUES ($i, 'token')");
 	my $token = $writer->query('SELECT mtm.last_commit()');
-	$reader->query("SELECT mtm.wait_for($token, '10 s')");
+	$reader->query("SELECT mtm.wait_for($token, '$TIMEOUT s')");
 	$stale++ if $reader->query("SELECT count(*) FROM t WHERE id = $i") ne '1';
 }
 is($stale, 0, 'last_commit() and wait_for(): own writes read on another node, 300 of 300');
@@ -115,7 +115,7 @@ for my $timeout ('400000 years', MtmCluster::postgres_version() >= 17 ? 'infinit
 	for my $read ('SELECT count(*) FROM t', 'COPY t TO STDOUT')
 	{
 		$w->execute($_) for 'SELECT mtm.wait_for(' . $s{1}->query('SELECT mtm.applied_index() + 10') . ')', $read;
-		poll_until(60, sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE query ~ 'wait_for' AND wait_event_type = 'Extension'") });
+		poll_until(sub { $c->query(2, "SELECT count(*) FROM pg_stat_activity WHERE query ~ 'wait_for' AND wait_event_type = 'Extension'") });
 		$s{1}->query('UPDATE t SET id = id') for 1 .. 10;
 		is($w->sync, 't 40001 I', "in a pipeline: $read");
 	}
@@ -170,11 +170,11 @@ sub read_before_applied
 
 	$c->pause_appliers(3);
 	$s{2}->send($ddl);
-	poll_until(60, sub { $c->query(1, "SELECT count(*) FROM pg_stat_activity WHERE backend_type ~ 'trial applier' AND backend_xid IS NOT NULL") })
+	poll_until(sub { $c->query(1, "SELECT count(*) FROM pg_stat_activity WHERE backend_type ~ 'trial applier' AND backend_xid IS NOT NULL") })
 		or timed_out("node 1 does not execute $ddl");
 	$c->pause_appliers(1);
 	kill 'CONT', $third;
-	poll_until(60, sub { $c->query(2, $is_committed) eq 't' }) or timed_out("$ddl does not commit");
+	poll_until(sub { $c->query(2, $is_committed) eq 't' }) or timed_out("$ddl does not commit");
 	is($c->query(1, $is_committed), 'f', "node 1 has not applied $ddl");
 	$s{1}->send($read =~ s/TOKEN/$c->query(2, 'SELECT mtm.applied_index()')/er);
 	$s{1}->is_busy(0.2);
@@ -226,17 +226,17 @@ for my $round (1 .. 3)
 	$impatient->send('COMMIT');
 	$c->wait_until_in_commit($impatient);
 	$c->query(1, "SELECT pg_cancel_backend($impatient->{backend})");
-	my (undef, $error) = $impatient->receive(20);
+	my (undef, $error) = $impatient->receive;
 	$c->kill($_, 'CONT') for 2, 3;
 	like($error, qr/^08007: /, "cancel of a COMMIT that was sent: outcome unknown, round $round");
 	my ($id) = $error =~ /transaction (\S+) is not known/;
 	is($impatient->state('SELECT 1'), '', 'the connection lives on');
 	$impatient->close;
-	ok($c->wait_online(30), 'all online');
+	ok($c->wait_online, 'all online');
 
 	my $outcome = 'unknown';
 	$c->sync;
-	poll_until(60, sub {
+	poll_until(sub {
 			$outcome = $c->query(1, sprintf "SELECT mtm.transaction_status('%s')", $id // '');
 			$outcome ne 'unknown';
 		});
@@ -253,7 +253,7 @@ sub status_is
 	my ($node, $id, $expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $answer = 'unknown';
-	poll_until(10, sub { ($answer = $c->query($node, "SELECT mtm.transaction_status('$id')")) ne 'unknown' });
+	poll_until(sub { ($answer = $c->query($node, "SELECT mtm.transaction_status('$id')")) ne 'unknown' });
 	is($answer, $expected, $name);
 }
 my %id;
@@ -289,14 +289,14 @@ $s{2}->query("UPDATE t SET v = 'b' WHERE id = 1");
 $c->sync;
 is($s{1}->state('COMMIT'), '40001', 'a conflict for the statistics');
 $c->sync;
-ok(poll_until(30, sub { $c->query(1, 'SELECT aborts_applier + aborts_certification FROM mtm.stat_node') > 0 }),
+ok(poll_until(sub { $c->query(1, 'SELECT aborts_applier + aborts_certification FROM mtm.stat_node') > 0 }),
 	'stat_node counts aborts');
 cmp_ok($c->query(1, 'SELECT commits FROM mtm.stat_node'), '>=', 200, 'stat_node counts commits');
 cmp_ok($c->query(2, 'SELECT applied_rows FROM mtm.stat_node'), '>=', 200, 'stat_node counts applied rows');
 like($c->query(1, "SELECT schemaname, relname FROM mtm.stat_conflicts WHERE certification + applier > 0"), qr/^public\|t$/m,
 	'stat_conflicts names the table');
 is($c->query(1, 'SELECT string_agg(id::text, \' \' ORDER BY id) FROM mtm.stat_peers WHERE id <> 1'), '2 3', 'stat_peers');
-ok(poll_until(30, sub {
+ok(poll_until(sub {
 		$c->query(1, 'SELECT count(*) FROM mtm.stat_peers WHERE id <> 1 AND connected AND lag_entries = 0 AND lag_bytes = 0') eq '2'
 	}), 'stat_peers: no lag at rest');
 is($c->query(1, "SELECT string_agg(format_type(atttypid, NULL), ' ' ORDER BY attname) FROM pg_attribute "
@@ -312,15 +312,15 @@ is($c->query(1, 'SET ROLE onlooker; SELECT count(*) FROM mtm.stat_node; SELECT s
 
 $_->close for values %s;
 $c->stop(2);
-ok(poll_until(60, sub { $c->query(1, 'SELECT mtm.ping()') eq 'f' }), 'ping() is false while a node is down');
+ok(poll_until(sub { $c->query(1, 'SELECT mtm.ping()') eq 'f' }), 'ping() is false while a node is down');
 is($c->query(1, 'SELECT connected FROM mtm.nodes() WHERE id = 2'), 'f', 'nodes(): not connected');
 is($c->query(1, 'SELECT status FROM mtm.status()'), 'online', 'the others stay online');
 $c->query(1, "INSERT INTO t VALUES (5000, 'two of three')");
-ok(poll_until(10, sub { $c->query(1, 'SELECT lag_entries FROM mtm.stat_peers WHERE id = 2') > 0 }), 'stat_peers: the one that is down lags');
+ok(poll_until(sub { $c->query(1, 'SELECT lag_entries FROM mtm.stat_peers WHERE id = 2') > 0 }), 'stat_peers: the one that is down lags');
 
 $c->stop(3);
 my $status = '';
-ok(poll_until(60, sub { $status = $c->status_of(1); $status ne 'online' }), 'without a majority it is not online');
+ok(poll_until(sub { $status = $c->status_of(1); $status ne 'online' }), 'without a majority it is not online');
 like($status, qr/^(isolated|disabled|recovery|catchup)$/, "its status is a known word: $status");
 is(($c->try_anyway(1, 'SELECT count(*) FROM mtm.nodes()'))[0], '3', 'nodes() answers without a majority');
 is(($c->try_anyway(1, 'SELECT mtm.my_node_id()'))[0], '1', 'my_node_id() answers without a majority');
@@ -329,13 +329,13 @@ my (undef, $error) = $c->try(1, "INSERT INTO t VALUES (6000, 'one of three')");
 isnt($error, '', "without a majority nothing is committed: $error");
 in_time(time - $start, '<', 10, 'and the client is told in time');
 $c->start;
-ok($c->wait_online(30), 'all online again');
+ok($c->wait_online, 'all online again');
 $c->everywhere_is('SELECT count(*) FROM t WHERE id = 5000', '1', 'what two of three committed is everywhere');
 
 # a restart of the origin changes nothing
 $c->stop(1);
 $c->start(1);
-ok($c->wait_online(30), 'node 1 was restarted');
+ok($c->wait_online, 'node 1 was restarted');
 status_is(1, $id{COMMIT}, 'committed', 'still committed');
 status_is(3, $id{$_}, 'aborted', "still aborted: $_") for qw(ROLLBACK lost);
 $c->is_identical('at the end');

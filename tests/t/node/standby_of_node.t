@@ -53,7 +53,7 @@ is(psql_ok($there, 'SHOW hot_standby_feedback'), 'on', 'it has the settings of i
 for my $node (1 .. 3)
 {
 	my $token = $c->script($node, "INSERT INTO t VALUES (100 + $node, 'token');\nSELECT mtm.last_commit();");
-	is(psql_ok($there, "SELECT mtm.wait_for($token, '30 s')"), 't', "what node $node committed arrives");
+	is(psql_ok($there, "SELECT mtm.wait_for($token, '$TIMEOUT s')"), 't', "what node $node committed arrives");
 	is(psql_ok($there, "SELECT count(*) FROM t WHERE id = 100 + $node"), '1', 'and is visible then');
 	is(psql_ok($there, "SELECT mtm.applied_index() >= $token"), 't', 'applied_index() is past the token');
 }
@@ -69,7 +69,7 @@ is(psql_ok($there, "SELECT mtm.wait_for(1000000000, '100 ms')"), 'f', 'a token o
 MtmCluster::load_is_fine($c->load('bank', seconds => load_seconds(0.3)), 'a load');
 $c->sync;
 my $last = $c->script(2, "INSERT INTO t VALUES (1000, 'last');\nSELECT mtm.last_commit();");
-is(psql_ok($there, "SELECT mtm.wait_for($last, '60 s')"), 't', 'it keeps up with a load');
+is(psql_ok($there, "SELECT mtm.wait_for($last, '$TIMEOUT s')"), 't', 'it keeps up with a load');
 is(psql_ok($there, 'SELECT mtm.applied_index()'), $last, 'and stands exactly where the last transaction was');
 is(psql_ok($there, "SELECT md5(string_agg(t::text, ',' ORDER BY id)) FROM t"),
 	$c->query(2, "SELECT md5(string_agg(t::text, ',' ORDER BY id)) FROM t"), 'with the node\'s rows');
@@ -78,8 +78,8 @@ like(mtm_ok('verify', 'standby', 'verify', '--dir', $dir), qr/cluster +ok +node 
 
 # A transaction that asked for its id and wrote nothing leaves a line in the log, and no commit
 $c->query(2, 'SELECT mtm.current_transaction_id()');
-ok(poll_until(30, sub { $c->query(2, 'SELECT mtm.applied_index()') > $last }), 'the node passes over an entry without a commit');
-is(psql_ok($there, "SELECT mtm.wait_for($last + 1, '30 s')"), 't', 'and so does its standby');
+ok(poll_until(sub { $c->query(2, 'SELECT mtm.applied_index()') > $last }), 'the node passes over an entry without a commit');
+is(psql_ok($there, "SELECT mtm.wait_for($last + 1, '$TIMEOUT s')"), 't', 'and so does its standby');
 
 # After a crash it is still known
 run_as_server(pg_program('pg_ctl'), '-D', $dir, '-m', 'immediate', '-w', '-s', 'stop');

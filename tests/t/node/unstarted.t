@@ -27,7 +27,7 @@ sub status_becomes
 	my $sql = $node eq 'referee' ? 'SELECT node_id, cluster_id, status, status_text FROM referee.status()'
 		: 'SELECT my_node_id, cluster_id, status, status_text FROM mtm.status()';
 	my $row;
-	poll_until(60, sub { ($row = join '', $c->try_anyway($node, $sql)) =~ $expected });
+	poll_until(sub { ($row = join '', $c->try_anyway($node, $sql)) =~ $expected });
 	return like($row, $expected, $name);
 }
 
@@ -64,10 +64,10 @@ like(error_of(2, "SELECT mtm.$_"), qr/^57P03: .*$cause/, "so does $_")
 	'journal_position()', 'finish_join()';
 mtm_is('and the command', 2, $cause, 'status', '-d', $c->uri(2));
 my $said;
-poll_until(60, sub { ($said = ($c->command('status', '-d', $c->uri(1)))[1]) =~ $cause });
+poll_until(sub { ($said = ($c->command('status', '-d', $c->uri(1)))[1]) =~ $cause });
 like($said, $cause, 'also when it asks another node');
 like($said, qr/after a change of password or address: SELECT mtm.alter_node/, 'which does not blame its connection string');
-poll_until(60, sub { http_status($c->http_port(2), '/health') == 200 });
+poll_until(sub { http_status($c->http_port(2), '/health') == 200 });
 my $answer = http_get($c->http_port(2), '/');
 is($answer->{status}, 503, 'load balancers leave it out');
 like($answer->{body}, qr/cannot start/, 'and learn why');
@@ -83,7 +83,7 @@ is(kept(), $before, 'its log is there');
 
 $c->query(1, 'INSERT INTO t VALUES (2)');
 rmdir "$files/epoch.new" or die $!;
-ok($c->wait_online(60), 'it is online when it can write');
+ok($c->wait_online, 'it is online when it can write');
 status_becomes(2, qr/\|Node is online/, 'and says no more of it');
 
 # --- its node file is damaged ---------------------------------------------------------------------
@@ -103,7 +103,7 @@ $before = kept();
 like(error_of(2, $init), qr/^55000: this server is already a node of a cluster/, 'and makes no new cluster');
 is(kept(), $before, 'its log is there');
 write_node_file($node_file);
-ok($c->wait_online(60), 'it is online when the file is back');
+ok($c->wait_online, 'it is online when the file is back');
 $c->everywhere_is('SELECT count(*) FROM t', '2', 'with all rows');
 
 # --- a referee --------------------------------------------------------------------------------------
@@ -116,6 +116,6 @@ $c->stop('referee');
 $c->start('referee');
 status_becomes('referee', qr/^3\|$cluster\|recovery\|Referee .*$cause/, 'also after a start of its server');
 rmdir $obstacle or die $!;
-ok($c->wait_online(60, 'referee'), 'and comes back');
+ok($c->wait_online('referee'), 'and comes back');
 
 done_testing();

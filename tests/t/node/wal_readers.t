@@ -23,7 +23,7 @@ sub pause_wal_writer
 	my $from = "FROM pg_stat_activity WHERE backend_type = 'walwriter'";
 	my $pid = $c->query($node, "SELECT pid $from");
 	push @paused, $pid;
-	poll_until(60, sub {
+	poll_until(sub {
 		kill 'STOP', $pid;
 		return 1 if $c->query($node, "SELECT wait_event $from") eq 'WalWriterMain';
 		kill 'CONT', $pid;
@@ -59,7 +59,7 @@ sub crash
 	my ($node) = @_;
 	$c->kill($node);
 	$c->start($node);
-	$c->wait_online(60) or timed_out("waiting for node $node");
+	$c->wait_online or timed_out("waiting for node $node");
 	$c->sync;
 	return;
 }
@@ -92,17 +92,17 @@ is(($c->try(1, 'SELECT pg_switch_wal(), pg_current_wal_lsn()'))[1], '', 'it work
 
 spawn(pg_program('pg_receivewal'), '--synchronous', '-n', '-D', $dir, '-d', $c->uri(1) . ' application_name=archive');
 $c->script(1, "ALTER SYSTEM SET synchronous_standby_names = 'archive';\nSELECT pg_reload_conf();\nCHECKPOINT;");
-poll_until(60, sub { $c->query(1, 'SELECT sync_state FROM pg_stat_replication') eq 'sync' })
+poll_until(sub { $c->query(1, 'SELECT sync_state FROM pg_stat_replication') eq 'sync' })
 	or timed_out("waiting for pg_receivewal");
 my $s = $c->session(1);
 $s->send(row('sync') =~ s/;/ RETURNING pg_current_wal_insert_lsn()/r);
-ok(!$s->is_busy(30), 'a commit with a synchronous standby does not wait for the WAL writer');
+ok(!$s->is_busy($TIMEOUT), 'a commit with a synchronous standby does not wait for the WAL writer');
 my ($written) = $s->receive;
 is($c->query(1, "SELECT flush_lsn > '$written' FROM pg_stat_replication"), 't', 'and the standby has it');
 $s->close;
 reap('INT');
 $s = $c->session(2);
-$s->query("CREATE TABLE elsewhere (id int PRIMARY KEY); SET statement_timeout = '30s'");
+$s->query("CREATE TABLE elsewhere (id int PRIMARY KEY); SET statement_timeout = '$TIMEOUT s'");
 is($s->state($_), '', "another node does not wait for that standby when it is down: $_")
   for 'TRUNCATE elsewhere', 'ALTER TABLE elsewhere ADD c int', 'VACUUM FULL elsewhere', 'DROP TABLE elsewhere';
 $s->close;
@@ -138,7 +138,7 @@ for ([ '', 't, t' ], [ 'ALWAYS', 't, t' ], [ 'REPLICA', ', t' ])
 $c->query(1, "SELECT pg_create_logical_replication_slot('stream', 'test_decoding')");
 spawn(pg_program('pg_recvlogical'), '--start', '-n', '-S', 'stream', '-f', "$dir/stream", '-d', $c->uri(1));
 $c->query(1, row('streamed'));
-ok(poll_until(30, sub { system('grep', '-qs', 'streamed', "$dir/stream") == 0 }), 'a streaming subscriber gets a commit');
+ok(poll_until(sub { system('grep', '-qs', 'streamed', "$dir/stream") == 0 }), 'a streaming subscriber gets a commit');
 reap('INT');
 
 # --- commits that a crash takes from the WAL, between those of another node
@@ -166,9 +166,9 @@ SKIP:
 	spawn(qw(gdb -nx -batch -readnever -iex), 'set auto-solib-add off', '-iex', 'set debuginfod enabled off', '-p', $s->{backend},
 		map { ('-ex', $_) } 'handle SIGUSR1 SIGURG nostop noprint pass', 'break replorigin_advance', "shell touch $dir/attached",
 		'continue', "shell touch $dir/stopped; while [ -e $dir/stopped ]; do sleep 0.1; done", 'detach');
-	poll_until(60, sub { -e "$dir/attached" }) or timed_out("waiting for gdb");
+	poll_until(sub { -e "$dir/attached" }) or timed_out("waiting for gdb");
 	$s->send(row('once'));
-	poll_until(60, sub { -e "$dir/stopped" }) or timed_out("waiting for the breakpoint");
+	poll_until(sub { -e "$dir/stopped" }) or timed_out("waiting for the breakpoint");
 	my $checkpoint = $c->session(1);
 	$checkpoint->send('CHECKPOINT');
 	ok($checkpoint->is_busy(1), 'the checkpoint waits');

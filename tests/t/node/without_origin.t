@@ -59,7 +59,7 @@ is(published(1, 0), 'one two half full prepared', 'and is published');
 sub crashes
 {
 	my ($name, $victims, $writers) = @_;
-	my $load = $c->start_load('set', nodes => $writers, seconds => 6, reconnect => undef, isolation => 'rc', settle => 90);
+	my $load = $c->start_load('set', nodes => $writers, seconds => 6, reconnect => undef, isolation => 'rc');
 
 	for (1 .. 2)
 	{
@@ -71,7 +71,7 @@ sub crashes
 		$c->start;
 	}
 	MtmCluster::load_is_fine($load->(), "$name: no insertion is lost");
-	ok($c->wait_online(60), "$name: all online by themselves")
+	ok($c->wait_online, "$name: all online by themselves")
 		or diag(join ', ', map { "node $_: " . $c->status_of($_) } $c->nodes);
 	$c->is_identical($name);
 	return;
@@ -88,7 +88,7 @@ for my $round (1 .. 5)
 	$c->query(1, 'SELECT pg_switch_wal()');		# flushed
 	$c->kill(1);
 	$c->start(1);
-	$c->wait_online(60);
+	$c->wait_online;
 }
 $c->everywhere_is("SELECT count(*) FROM news WHERE what LIKE 'last%'", '5', 'each last commit is there once');
 $c->is_identical('after it');

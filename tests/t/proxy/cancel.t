@@ -91,8 +91,8 @@ sub is_sleeping
 
 sub sleeper
 {
-	my $session = start(session(@_), 'SELECT pg_sleep(30)');
-	poll_until(30, sub { is_sleeping($session) }) or die 'the statement did not start';
+	my $session = start(session(@_), 'SELECT pg_sleep(3600)');
+	poll_until(sub { is_sleeping($session) }) or die 'the statement did not start';
 	return $session;
 }
 
@@ -110,7 +110,7 @@ sub nodes_of { return join '', uniq sort map { $_->{node} } @_; }
 
 # The node of each of 24 client addresses, as a string of digits
 sub placement { my ($port) = @_; return join '', map { session($port // $any, $_)->{node} } 1 .. 24; }
-sub proxy_works { my @options = @_; return poll_until(60, sub { ($c->mtm('proxy', 'check', @options))[0] == 0 }); }
+sub proxy_works { my @options = @_; return poll_until(sub { ($c->mtm('proxy', 'check', @options))[0] == 0 }); }
 
 ok(proxy_works() && proxy_works('--haproxy', "$dir/admin"), 'the proxies work');
 my $started = time;
@@ -134,7 +134,7 @@ send_cancel($session, $session->{key}, $_) for 0, 8, 2**31;
 ok(is_sleeping($session), 'requests with an impossible length are dropped');
 my $next = 1 + $session->{node} % 3;
 $c->set_leader($next);
-ok(poll_until(30, sub { (eval { session($writer)->{node} } // 0) == $next }), 'the writer has moved');
+ok(poll_until(sub { (eval { session($writer)->{node} } // 0) == $next }), 'the writer has moved');
 is(cancel($session), '57014', 'a statement on the former writer is canceled');
 
 # --- the default: one node for each client address ---
@@ -163,7 +163,7 @@ for ([ 'is drained', 1, sub { $c->query(1, "SELECT mtm.set_service('draining')")
 	my ($event, $node, $leave, $return) = @$_;
 	$c->set_leader(3);
 	$leave->();
-	ok(poll_until(30, sub { haproxy('show stat') !~ /^\w+,node$node,(?:[^,]*,){15}UP/m }), "node $node $event");
+	ok(poll_until(sub { haproxy('show stat') !~ /^\w+,node$node,(?:[^,]*,){15}UP/m }), "node $node $event");
 	my $expected = $placed =~ s/$node/[^$node]/gr;
 	like($placed = placement(), qr/^$expected$/, 'its clients move, and only those');
 	$return->();
@@ -175,7 +175,7 @@ for ([ 'is drained', 1, sub { $c->query(1, "SELECT mtm.set_service('draining')")
 sleep 0.1 while time < $started + 11;
 my ($former) = haproxy('show info') =~ /^Pid: (\d+)/m;
 kill 'USR2', $haproxy;
-ok(poll_until(30, sub { haproxy('show info') =~ /^Pid: (?!$former$)/m }), 'HAProxy is reloaded');
+ok(poll_until(sub { haproxy('show info') =~ /^Pid: (?!$former$)/m }), 'HAProxy is reloaded');
 is(placement(), $placed, 'the clients stay');
 
 # --- the files ---

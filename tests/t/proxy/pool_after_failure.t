@@ -43,7 +43,7 @@ sub servers
 console(q{SET pool_mode = transaction});
 
 my ($text, $code);
-ok(poll_until(60, sub { ($code, $text) = $c->mtm('proxy', 'check'); $code == 0 }), 'the proxies work') or diag($text);
+ok(poll_until(sub { ($code, $text) = $c->mtm('proxy', 'check'); $code == 0 }), 'the proxies work') or diag($text);
 my @session = map { MtmSession->new($c->proxy_uri('writer')) } 1, 2;
 
 # The second client needs a connection while there is no writer, and gets the first one's

@@ -27,7 +27,7 @@ sub until_commit
 {
 	my ($front, $start) = @_;
 	$start //= time;
-	poll_until(60, sub { commit_once($front) }) or return;
+	poll_until(sub { commit_once($front) }) or return;
 	return time - $start;
 }
 
@@ -35,7 +35,7 @@ $c->query(1, 'CREATE TABLE t (id uuid PRIMARY KEY, node int)');
 $c->sync;
 ok(defined until_commit($_), "commits through the front end $_") for qw(any writer);
 # Connections that PgBouncer made while the lease moved stay where they are (404 ends no session)
-ok(poll_until(60, sub { ($c->mtm('proxy', 'check'))[0] == 0 }), 'all hops are right') or diag(($c->mtm('proxy', 'check'))[1]);
+ok(poll_until(sub { ($c->mtm('proxy', 'check'))[0] == 0 }), 'all hops are right') or diag(($c->mtm('proxy', 'check'))[1]);
 (my $console = $c->proxy_uri('any')) =~ s/dbname=\S+/dbname=pgbouncer/;
 is(system("psql -XAtq -d '$console' -c RECONNECT -c WAIT_CLOSE"), 0, 'connections are made anew');
 my %seen;
@@ -56,18 +56,18 @@ ok(defined $outage && $outage < 30, sprintf('the writer is killed: clients commi
 diag(sprintf 'kill -9 of the writer: commits again after %.1f s (3 s on a quiet machine)', $outage // -1);
 isnt(commit_once('writer') // '', $writer, 'on another node');
 $c->start($writer);
-ok($c->wait_online(60), 'all are online again');
+ok($c->wait_online, 'all are online again');
 
 # --- a node hangs: its sessions end, they do not wait for TCP ----------------------
 
-ok(poll_until(60, sub { ($c->mtm('proxy', 'check'))[0] == 0 }), 'all hops are right') or diag(($c->mtm('proxy', 'check'))[1]);
+ok(poll_until(sub { ($c->mtm('proxy', 'check'))[0] == 0 }), 'all hops are right') or diag(($c->mtm('proxy', 'check'))[1]);
 my $s = MtmSession->new($c->proxy_uri('any'));
 $s->query('BEGIN');
 my $node = $s->query('SELECT mtm.my_node_id()');
 $c->kill($node, 'STOP');
 my $start = time;
 $s->send('SELECT 1');
-ok(poll_until(60, sub { !$s->is_busy }), sprintf('a node hangs: its session ends after %.1f s', time - $start));
+ok(poll_until(sub { !$s->is_busy }), sprintf('a node hangs: its session ends after %.1f s', time - $start));
 isnt(($s->receive)[1], '', 'with an error');
 $outage = until_commit('any');
 ok(defined $outage, sprintf('others commit after %.1f s', $outage // -1));
@@ -75,21 +75,21 @@ my ($code, $text) = $c->mtm('proxy', 'check');
 is($code, 4, 'proxy check tells');
 like($text, qr/hops failed the check; the first is: node, node $node at/, 'which hop is the cause') or diag($text);
 $c->kill($node, 'CONT');
-ok($c->wait_online(60), 'all are online again');
+ok($c->wait_online, 'all are online again');
 
 # --- without a majority --------------------------------------------------------------
 
-ok(poll_until(60, sub { ($c->mtm('proxy', 'check'))[0] == 0 }), 'all hops are right');
+ok(poll_until(sub { ($c->mtm('proxy', 'check'))[0] == 0 }), 'all hops are right');
 $s = MtmSession->new($c->proxy_uri('any'));
 $s->query('BEGIN');
 $node = $s->query('SELECT mtm.my_node_id()');
 $c->kill($_, 'STOP') for grep { $_ != $node } $c->nodes;
 $start = time;
 my $state;
-ok(poll_until(60, sub { $state = $s->state('INSERT INTO t VALUES (gen_random_uuid(), 0)'); $state ne '' }),
+ok(poll_until(sub { $state = $s->state('INSERT INTO t VALUES (gen_random_uuid(), 0)'); $state ne '' }),
 	sprintf('a node is cut off from the others: its session is told after %.1f s', time - $start));
 $c->kill($_, 'CONT') for grep { $_ != $node } $c->nodes;
-ok($c->wait_online(60), 'all are online again');
+ok($c->wait_online, 'all are online again');
 
 # --- without a proxy: libpq goes on to the next host ----------------------------------
 
@@ -110,13 +110,13 @@ like(answers(), qr/^[23]\n\z/, 'the first is dead: the next');
 $c->kill(2);
 $c->start(1);
 isnt($c->status_of(1), 'unreachable', 'node 1 answers');
-ok(poll_until(60, sub { answers() =~ /^[13]\n\z/ }), 'two of three: one that is online');
+ok(poll_until(sub { answers() =~ /^[13]\n\z/ }), 'two of three: one that is online');
 $c->kill(3);
-ok(poll_until(30, sub { $c->status_of(1) eq 'isolated' }), 'node 1 alone is isolated');
+ok(poll_until(sub { $c->status_of(1) eq 'isolated' }), 'node 1 alone is isolated');
 $uri =~ s{\@127\.0\.0\.1:(\d+),127\.0\.0\.1:(\d+),127\.0\.0\.1:(\d+)}{\@127.0.0.1:$1};
 like(answers(), qr/FATAL:  this node accepts no sessions/, 'and refuses, for which libpq goes on');
 $c->start($_) for 2, 3;
-ok($c->wait_online(60), 'all are online again');
+ok($c->wait_online, 'all are online again');
 
 # --- a proxy ends: the status of the sandbox tells which ------------------------------
 
@@ -131,7 +131,7 @@ my ($pool_port) = $console =~ /port=(\d+)/;
 my $haproxy = "haproxy running $front_port $c->{dir}/haproxy";
 is(proxies(), "$haproxy, pgbouncer running $pool_port $c->{dir}/pgbouncer", 'both proxies run');
 MtmCluster::run_program('psql', '-X', '-d', $console, '-c', 'SHUTDOWN');
-poll_until(60, sub { proxies() =~ /stopped/ });
+poll_until(sub { proxies() =~ /stopped/ });
 is(proxies(), "$haproxy, pgbouncer stopped $pool_port $c->{dir}/pgbouncer", 'PgBouncer is shut down');
 like(($c->command('sandbox', 'status', $c->{dir}))[1], qr/^pgbouncer +stopped +$pool_port /m, 'the table has it too');
 

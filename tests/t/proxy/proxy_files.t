@@ -172,7 +172,7 @@ sub mark_standard
 	my ($value) = @_;
 	$c->query(1, "ALTER SYSTEM SET multimaster.standard = $value");
 	$c->query(1, 'SELECT pg_reload_conf()');
-	poll_until(30, sub { $c->query(1, 'SHOW multimaster.standard') eq $value }) or timed_out('the setting was not reloaded');
+	poll_until(sub { $c->query(1, 'SHOW multimaster.standard') eq $value }) or timed_out('the setting was not reloaded');
 	return;
 }
 
@@ -235,11 +235,11 @@ sub on { my $node = qx(psql -XAtq -d '$writer' -c 'SELECT mtm.my_node_id()' 2>&1
 # Its process ids: the newest is last
 sub workers { my @pids = split ' ', qx(ps -o pid= --ppid $master); return $pids[-1] // 0; }
 
-ok(poll_until(30, sub { on() eq '1' }), 'clients are on node 1') or diag(on(), slurp("$dir/haproxy.log"));
+ok(poll_until(sub { on() eq '1' }), 'clients are on node 1') or diag(on(), slurp("$dir/haproxy.log"));
 $c->stop(1);
-ok(poll_until(30, sub { on() eq '2' }), 'node 1 is stopped: they are on node 2') or diag(on());
+ok(poll_until(sub { on() eq '2' }), 'node 1 is stopped: they are on node 2') or diag(on());
 $c->start(1);
-ok($c->wait_online(60), 'node 1 is back');
+ok($c->wait_online, 'node 1 is back');
 sleep 2;
 is(on(), '2', 'the pin stays');
 
@@ -260,8 +260,8 @@ for my $round (1 .. 3)
 {
 	my $workers = workers();
 	kill 'USR2', $master;
-	ok(poll_until(30, sub { workers() ne $workers }), "reload $round: a new process serves");
-	ok(poll_until(30, \&pinned), "reload $round: and knows the pin");
+	ok(poll_until(sub { workers() ne $workers }), "reload $round: a new process serves");
+	ok(poll_until(\&pinned), "reload $round: and knows the pin");
 	my $elsewhere = grep { on() ne '2' } 1 .. 10;
 	is($elsewhere, 0, "reload $round: clients stay where they are");
 }
@@ -300,7 +300,7 @@ SKIP:
 	my $app = 'host=127.0.0.1 port=' . ($port + 4) . ' dbname=mydb_writer user=app connect_timeout=3';
 	local $ENV{PGPASSWORD} = $secret;
 	my $answer = '';
-	ok(poll_until(30, sub { ($answer = qx(psql -XAtq -d '$app' -c 'SELECT 42' 2>&1)) eq "42\n" }),
+	ok(poll_until(sub { ($answer = qx(psql -XAtq -d '$app' -c 'SELECT 42' 2>&1)) eq "42\n" }),
 		'the right password leads through both proxies') or diag($answer, slurp("$dir/bouncer.log"));
 	{
 		local $ENV{PGPASSWORD} = 'wrong';
@@ -332,7 +332,7 @@ SKIP:
 	qx(psql -XAtq -d "host=127.0.0.1 port=$at dbname=postgres user=$user" -c "ALTER ROLE app PASSWORD '$secret'" 2>&1);
 	run_as_server(pg_program('pg_ctl'), '-D', $data, '-w', '-s', 'stop');
 	$c->start(3);
-	ok($c->wait_online(60), 'node 3 is back with another secret');
+	ok($c->wait_online, 'node 3 is back with another secret');
 	($code, $text) = $c->command('proxy', 'check', '-d', $c->uri(1), '--pgbouncer', $console);
 	like($text, qr/^secrets +node 3 +wrong +they differ from node 1 for app, .*ALTER ROLE/m, 'mtm proxy check finds that') or diag($text);
 	$c->query(1, "ALTER ROLE app PASSWORD '$secret'");

@@ -66,7 +66,7 @@ sub reload
 }
 
 $c->set_leader(3);
-ok(poll_until(30, sub { node_of(1) eq '3' }), 'HAProxy serves') or diag(do { local (@ARGV, $/) = "$dir/log"; <> });
+ok(poll_until(sub { node_of(1) eq '3' }), 'HAProxy serves') or diag(do { local (@ARGV, $/) = "$dir/log"; <> });
 is(($c->mtm('switchover', '--from', 1, '--haproxy', "$dir/admin", '--quiet'))[0], 0, 'node 1 is out of service');
 unlike(reload(0), qr/[^23 ]/, 'a reload gives it no client') for 1, 2;
 is(reload(1), '3', "and the writer's clients stay where they are");
@@ -80,7 +80,7 @@ SKIP:
 	open(my $session, '|-', 'psql', '-XAtq', '-o', "$dir/answers", '-d', front(1)) or die $!;
 	$session->autoflush(1);
 	print $session "SELECT mtm.my_node_id();\n";
-	ok(poll_until(20, sub { (-s "$dir/answers" // 0) > 0 }), 'a client has a session');
+	ok(poll_until(sub { (-s "$dir/answers" // 0) > 0 }), 'a client has a session');
 	reload(1);
 	($code, $text) = $c->mtm('switchover', '--from', 3, '--haproxy', "$dir/admin", '--timeout', 3);
 	is($code, 7, 'it is waited for after a reload, too') or diag($text);

@@ -28,8 +28,8 @@ sub writers
 is(join(' ', map { service($_) } $c->nodes), 'active active active', 'a new node is in active service');
 is($c->query(1, "SELECT mtm.set_service('draining')"), 'active', 'set_service() returns the state before');
 is(service(1), 'draining', 'and takes effect at once');
-ok(poll_until(30, sub { seen(2, 1) eq 'draining' && seen(3, 1) eq 'draining' }), 'the other nodes see it');
-ok(poll_until(30, sub { seen(1, 2) eq 'active' }), 'and the node sees theirs');
+ok(poll_until(sub { seen(2, 1) eq 'draining' && seen(3, 1) eq 'draining' }), 'the other nodes see it');
+ok(poll_until(sub { seen(1, 2) eq 'active' }), 'and the node sees theirs');
 is($c->query(1, "BEGIN; SELECT mtm.set_service('out'); ROLLBACK"), 'draining', 'a transaction that is rolled back');
 is(service(1), 'out', 'does not take it back');
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY)');
@@ -39,14 +39,14 @@ $c->everywhere_is('SELECT count(*) FROM t', '1', 'a node out of service still co
 # --- the preferred writer ------------------------------------------------
 
 my $writer;
-ok(poll_until(30, sub { ($writer) = writers() =~ /^([23]) \1 \1$/ }), 'all nodes name one writer, none that is out') or diag(writers());
+ok(poll_until(sub { ($writer) = writers() =~ /^([23]) \1 \1$/ }), 'all nodes name one writer, none that is out') or diag(writers());
 my $other = 5 - $writer;
 $c->query($writer, "SELECT mtm.set_service('draining')");
 isnt($c->query($writer, 'SELECT coalesce(writer_id, 0) FROM mtm.status()'), $writer,
 	'a draining node no longer calls itself the writer');
-ok(poll_until(30, sub { writers() eq "$other $other $other" }), 'the last active node is the writer') or diag(writers());
+ok(poll_until(sub { writers() eq "$other $other $other" }), 'the last active node is the writer') or diag(writers());
 $c->query($other, "SELECT mtm.set_service('draining')");
-ok(poll_until(30, sub { $c->query(1, 'SELECT count(writer_id) FROM mtm.status()') eq '0' }), 'no active node: no writer');
+ok(poll_until(sub { $c->query(1, 'SELECT count(writer_id) FROM mtm.status()') eq '0' }), 'no active node: no writer');
 $c->query($_, "SELECT mtm.set_service('active')") for 2, 3;
 
 # --- restart -------------------------------------------------------------
@@ -54,7 +54,7 @@ $c->query($_, "SELECT mtm.set_service('active')") for 2, 3;
 is(service(1), 'out', 'node 1 is out before the crash');
 $c->kill(1);
 $c->start(1);
-ok($c->wait_online(60, 1), 'online again');
+ok($c->wait_online(1), 'online again');
 is(service(1), 'out', 'and still out of service');
 is(service(2), 'active', 'the other one active');
 
@@ -69,7 +69,7 @@ print $f "node_id = 1\nservice = o\n";
 close $f;
 $c->stop($_) for 1, 2;
 $c->start($_) for 1, 2;
-ok($c->wait_online(60), 'all online');
+ok($c->wait_online, 'all online');
 is(service(2), 'active', "another node's file does not count");
 is(service(1), 'out', 'a damaged file keeps the node out of service');
 is($c->query(1, "SELECT mtm.set_service('active')"), 'out', 'until somebody says better');
@@ -83,7 +83,7 @@ sub leader { return $c->query($_[0], 'SELECT coalesce(leader_id, 0) FROM mtm.sta
 sub agreed_leader
 {
 	my $leader = 0;
-	poll_until(30, sub { ($leader) = join(' ', map { leader($_) } $c->nodes) =~ /^([1-3])(?: \1)*$/ });
+	poll_until(sub { ($leader) = join(' ', map { leader($_) } $c->nodes) =~ /^([1-3])(?: \1)*$/ });
 	return $leader;
 }
 
@@ -93,8 +93,8 @@ for my $to (2, 3, 1)
 	my $from = agreed_leader();
 	next if $from == $to;
 	is($c->query($from, "SELECT mtm.set_leader($to, '400000 years')"), 't', "node $from hands over to node $to");
-	ok(poll_until(30, sub { join(' ', map { leader($_) } $c->nodes) eq "$to $to $to" }), 'all follow it');
-	ok(poll_until(30, sub { writers() eq "$to $to $to" }), 'and call it the writer') or diag(writers());
+	ok(poll_until(sub { join(' ', map { leader($_) } $c->nodes) eq "$to $to $to" }), 'all follow it');
+	ok(poll_until(sub { writers() eq "$to $to $to" }), 'and call it the writer') or diag(writers());
 }
 MtmCluster::load_is_fine($load->(), 'no client saw more than a conflict');
 my $leads = agreed_leader();

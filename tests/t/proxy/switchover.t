@@ -67,7 +67,7 @@ sub service { my ($node) = @_; return $c->query($node, 'SELECT service FROM mtm.
 # --- the proxies work ------------------------------------------------------
 
 my ($code, $text);
-ok(poll_until(60, sub { ($code, $text) = $c->mtm('proxy', 'check'); $code == 0 }), 'mtm proxy check: all hops are right') or diag($text);
+ok(poll_until(sub { ($code, $text) = $c->mtm('proxy', 'check'); $code == 0 }), 'mtm proxy check: all hops are right') or diag($text);
 like($text, qr/^client -> pgbouncer .* ok /m, 'to the client');
 
 # --- what is refused ---------------------------------------------------------
@@ -97,11 +97,11 @@ my $update = script('update', "UPDATE account SET balance = balance + 1 WHERE cl
 my $any = bench('any', '-c', 8, '-j', 2, '-T', 600, '-f', $insert, $c->proxy_uri('any'));
 # a client that comes to another node may meet its own last commit there: 40001, to be repeated
 my $writer = bench('writer', '-c', 8, '-j', 2, '-T', 600, '--max-tries', 50, '-f', $update, $c->proxy_uri('writer'));
-ok(poll_until(60, sub { $c->query(1, 'SELECT count(DISTINCT node) FROM written') == 3 }), 'clients are on all nodes');
+ok(poll_until(sub { $c->query(1, 'SELECT count(DISTINCT node) FROM written') == 3 }), 'clients are on all nodes');
 for my $node ($c->nodes)
 {
 	my $start = time;
-	($code, $text) = $c->mtm('switchover', '--from', $node, '--timeout', 60);
+	($code, $text) = $c->mtm('switchover', '--from', $node, '--timeout', $TIMEOUT);
 	is($code, 0, sprintf('switchover of node %d (%.1f s)', $node, time - $start)) or diag($text);
 	is(service($node), 'out', "node $node is out of service");
 	my $before = $c->query($node, "SELECT count(*) FROM written WHERE node = $node");
@@ -109,9 +109,9 @@ for my $node ($c->nodes)
 	is($c->query($node, "SELECT count(*) FROM written WHERE node = $node"), $before, 'and gets no transaction any more');
 	$c->stop($node);
 	$c->start($node);
-	ok($c->wait_online(60, $node), "node $node was restarted");
+	ok($c->wait_online($node), "node $node was restarted");
 	is(service($node), 'out', 'and is still out of service');
-	($code, $text) = $c->mtm('node', 'undrain', $node, '--timeout', 60);
+	($code, $text) = $c->mtm('node', 'undrain', $node, '--timeout', $TIMEOUT);
 	is($code, 0, "node $node is back") or diag($text);
 }
 for ([ 'any node', $any, 'SELECT count(*) FROM written' ], [ 'the writer', $writer, 'SELECT sum(balance) FROM account' ])
@@ -147,11 +147,11 @@ console($_) for 'RECONNECT', 'WAIT_CLOSE';
 my $s = MtmSession->new($c->proxy_uri('writer'));
 my $other = 1 + $s->query('SELECT mtm.my_node_id()') % 3;
 $s->query('SELECT pg_advisory_lock(7)');
-($code, $text) = $c->mtm('switchover', '--from', $other, '--timeout', 60);
+($code, $text) = $c->mtm('switchover', '--from', $other, '--timeout', $TIMEOUT);
 is($code, 0, 'a switchover of another node than the writer') or diag($text);
 is(eval { $s->query('SELECT pg_advisory_unlock(7)') }, 't', "leaves the writer's sessions alone");
 $s->close;
-($code, $text) = $c->mtm('node', 'undrain', $other, '--timeout', 60);
+($code, $text) = $c->mtm('node', 'undrain', $other, '--timeout', $TIMEOUT);
 is($code, 0, 'the node is back') or diag($text);
 
 $s = MtmSession->new($c->proxy_uri('any'));
@@ -169,12 +169,12 @@ $subscriber->close;
 is(service($node), 'draining', 'the node goes on draining');
 is($s->state('COMMIT'), '', 'the transaction was not broken off');
 is($c->query($node, 'SELECT count(*) FROM written WHERE client = 100'), 1, 'and is committed');
-($code, $text) = $c->mtm('switchover', '--from', $node, '--timeout', 60);
+($code, $text) = $c->mtm('switchover', '--from', $node, '--timeout', $TIMEOUT);
 is($code, 0, 'then the switchover goes on') or diag($text);
 isnt($s->state('SELECT 1'), '', 'the session was ended after its transaction, as documented');
 $s = MtmSession->new($c->proxy_uri('any'));
 isnt($s->query('SELECT mtm.my_node_id()'), $node, 'who connects again is on another node');
-($code, $text) = $c->mtm('node', 'undrain', $node, '--timeout', 60);
+($code, $text) = $c->mtm('node', 'undrain', $node, '--timeout', $TIMEOUT);
 is($code, 0, 'the node is back') or diag($text);
 
 # Without server_fast_close a session holds its server to the end
@@ -187,7 +187,7 @@ is($s->query('SELECT 1'), 1, 'and lives');
 ($code, $text) = $c->mtm('switchover', '--from', $node, '--timeout', 3, '--force');
 is($code, 0, '--force ends it') or diag($text);
 isnt($s->state('SELECT 1'), '', 'it is ended');
-($code, $text) = $c->mtm('node', 'undrain', $node, '--timeout', 60);
+($code, $text) = $c->mtm('node', 'undrain', $node, '--timeout', $TIMEOUT);
 is($code, 0, 'the node is back') or diag($text);
 
 # HAProxy keeps its side of a terminated session until the client uses it again
@@ -195,26 +195,26 @@ is($code, 0, 'the node is back') or diag($text);
 	my ($port) = $c->proxy_uri('any') =~ /port=(\d+)/;
 	my $idle = MtmSession->new($c->proxy_uri('any') . ' port=' . ($port - 3));
 	$node = $idle->query('SELECT mtm.my_node_id()');
-	($code, $text) = $c->mtm('switchover', '--from', $node, '--disconnect-idle', '--timeout', 30);
+	($code, $text) = $c->mtm('switchover', '--from', $node, '--disconnect-idle', '--timeout', $TIMEOUT);
 	is($code, 0, '--disconnect-idle does not wait for an idle client of HAProxy') or diag($text);
 	isnt($idle->state('SELECT 1'), '', 'which has lost its session');
-	($code, $text) = $c->mtm('node', 'undrain', $node, '--timeout', 60);
+	($code, $text) = $c->mtm('node', 'undrain', $node, '--timeout', $TIMEOUT);
 	is($code, 0, 'the node is back') or diag($text);
 }
 
 # HAProxy hides the order to drain a server behind a check that fails: it is found when the check passes
-($code, $text) = $c->mtm('switchover', '--from', 3, '--timeout', 60);
+($code, $text) = $c->mtm('switchover', '--from', 3, '--timeout', $TIMEOUT);
 is($code, 0, 'node 3 is freed') or diag($text);
-ok(poll_until(30, sub { haproxy('show stat') =~ /^any_nodes,node3,(?:[^,]*,){15}DOWN/m }), 'its check fails');
+ok(poll_until(sub { haproxy('show stat') =~ /^any_nodes,node3,(?:[^,]*,){15}DOWN/m }), 'its check fails');
 haproxy('set server any_nodes/node3 state drain');
 unlike(haproxy('show stat'), qr/^any_nodes,node3,(?:[^,]*,){15}DRAIN/m, 'and HAProxy does not tell that it is to be drained, too');
-($code, $text) = $c->mtm('node', 'undrain', 3, '--timeout', 60);
+($code, $text) = $c->mtm('node', 'undrain', 3, '--timeout', $TIMEOUT);
 is($code, 0, 'the node is back nevertheless') or diag($text);
 
 # --- no majority -----------------------------------------------------------------
 
 $c->stop(3);
-poll_until(20, sub { $c->query(1, 'SELECT gen_members_online FROM mtm.status()') eq '{1,2}' });
+poll_until(sub { $c->query(1, 'SELECT gen_members_online FROM mtm.status()') eq '{1,2}' });
 like(join(' ', $c->mtm('switchover', '--from', 1)), qr/^6 .*without node 1 only 1 of 3 nodes/, 'refused when no majority would be left');
 
 done_testing;

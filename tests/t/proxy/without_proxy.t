@@ -20,7 +20,7 @@ sub set_others
 {
 	my ($service) = @_;
 	$c->query($_, "SELECT mtm.set_service('$service')") for 2, 3;
-	return wait_for(60, sub { $c->query(1, "SELECT count(*) FROM mtm.nodes() WHERE id > 1 AND service = '$service'") == 2 });
+	return poll_until(sub { $c->query(1, "SELECT count(*) FROM mtm.nodes() WHERE id > 1 AND service = '$service'") == 2 });
 }
 
 $c->query(1, 'CREATE ROLE app LOGIN; CREATE ROLE watcher LOGIN IN ROLE pg_monitor; CREATE TABLE t (n int); GRANT ALL ON t TO app');
@@ -61,7 +61,7 @@ mtm_is('an online node', 6, qr/--allow-online/, @rebuild, '--discard-local-data'
 mtm_ok('both options', @rebuild, qw(--allow-online --discard-local-rows));
 
 $c->stop(3);
-wait_for(60, sub { ($c->try(2, "SELECT count(*) FROM mtm.nodes() WHERE state = 'online'"))[0] eq '2' });
+poll_until(sub { ($c->try(2, "SELECT count(*) FROM mtm.nodes() WHERE state = 'online'"))[0] eq '2' });
 mtm_is('the majority', 6, qr/--allow-downtime/, qw(node maintenance 2 --ignore-sessions -d), $c->uri(2));
 mtm_is('the sessions', 6, qr/--ignore-sessions/, qw(node maintenance 2 --allow-downtime -d), $c->uri(2));
 

@@ -67,7 +67,7 @@ ascend('ALTER SEQUENCE on a node that has only borrowed', 23, draw(3, 1, 2));
 # --- a request that another node has answered is still queued when the block arrives ---
 
 my $slow;
-poll_until(60, sub {
+poll_until(sub {
 	kill 'CONT', $slow if $slow;
 	fresh();
 	draw(2);
@@ -93,7 +93,7 @@ $c->pause_appliers(3);
 my $row = "SELECT xmin FROM mtm.sequence_positions WHERE seq_name = 's'";
 my $old_row = on(2, $row);
 $s{1}->send("SELECT setval('s', 20)");
-poll_until(60, sub { on(2, $row) ne $old_row }) or timed_out('setval() does not commit');
+poll_until(sub { on(2, $row) ne $old_row }) or timed_out('setval() does not commit');
 ascend('it lends none of the skipped values', 20, draw(2));
 kill 'CONT', $applier;
 $s{1}->receive;
@@ -139,7 +139,7 @@ fresh();
 $c->kill(3);
 push @values, draw(1, 2, 1);
 $c->start(3);
-$c->wait_online(60);
+$c->wait_online;
 $s{3} = $c->session(3, @setup);
 ascend('it crashes', @values, draw(3, 2, 1));
 

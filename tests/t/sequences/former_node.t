@@ -37,9 +37,9 @@ for my $home (map { "$server{$_} options=-cmultimaster.allow_stale_reads=on dbna
 	my $is_stopped = sub { psql_ok("$home application_name=mtm", 'SHOW default_transaction_read_only') eq 'on' };
 
 	psql_ok($home, 'ALTER SYSTEM SET default_transaction_read_only = on', 'SELECT pg_reload_conf()');
-	poll_until(60, $is_stopped) or timed_out('no reload');
+	poll_until($is_stopped) or timed_out('no reload');
 	psql_ok($home, 'SELECT mtm.node_forget(cluster_id) FROM mtm.status()', 'ALTER SYSTEM RESET default_transaction_read_only', 'SELECT pg_reload_conf()');
-	poll_until(60, sub { !$is_stopped->() }) or timed_out('no reload');
+	poll_until(sub { !$is_stopped->() }) or timed_out('no reload');
 }
 
 for my $name (sort keys %server)

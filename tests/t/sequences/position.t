@@ -10,7 +10,7 @@ use MtmCluster;
 use MtmServer qw(pg_program run_as_server);
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.heartbeat_recv_timeout=10s', 'lock_timeout=20s' ]);
+my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.heartbeat_recv_timeout=10s', "lock_timeout=${TIMEOUT}s" ]);
 my $stock = MtmServer->new;
 my %s = map { $_ => $c->session($_, setup => [ 'SET multimaster.commit_wait = "all"', 'SET client_min_messages = error' ]) } $c->nodes;
 

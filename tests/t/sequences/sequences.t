@@ -311,7 +311,7 @@ $c->query(2, 'CREATE TEMPORARY SEQUENCE mine; SELECT nextval(\'mine\')');
 my @old = map { draw($_, 'cached', 5) } $c->nodes;
 $c->stop;
 $c->start;
-ok($c->wait_online(60), 'all online after a restart');
+ok($c->wait_online, 'all online after a restart');
 my %old = map { $_ => 1 } @old;
 is(scalar(grep { $old{$_}++ } map { draw($_, 'cached', 30) } $c->nodes), 0, 'no value again after a restart of all nodes');
 $c->is_identical('at the end');
@@ -322,17 +322,17 @@ $c->is_identical('at the end');
 	$c->sync;
 	my $waiter = $c->session(1);
 	my $worker = sequence_worker($c, 1);
-	poll_until(60, sub { $c->query(1, "SELECT wait_event_type = 'Extension' AND xact_start IS NULL FROM pg_stat_activity WHERE pid = $worker") eq 't' })
+	poll_until(sub { $c->query(1, "SELECT wait_event_type = 'Extension' AND xact_start IS NULL FROM pg_stat_activity WHERE pid = $worker") eq 't' })
 		or timed_out('the sequence worker does not become idle');
 	kill 'STOP', $worker;
 	$waiter->send("SELECT nextval('stranded')");
 	$c->wait_until_waits($waiter, "wait_event_type = 'Extension'");
 	$c->stop($_) for 2, 3;
-	poll_until(60, sub { $c->status_of(1) eq 'isolated' }) or timed_out('node 1 does not notice');
+	poll_until(sub { $c->status_of(1) eq 'isolated' }) or timed_out('node 1 does not notice');
 	kill 'CONT', $worker;
 	like(($waiter->receive)[1], qr/^57P03: cannot get values for sequence "stranded": /, 'without a majority, the session gets an error');
 	$c->start;
-	$c->wait_online(60) or timed_out('the nodes did not come back');
+	$c->wait_online or timed_out('the nodes did not come back');
 	is(join(' ', draw(2, 'stranded', 1)), 1, 'and has used up no value');
 }
 

@@ -81,7 +81,7 @@ for my $client (@clients)
 }
 cmp_ok($commits, '>', 20, 'the clients have done something');
 is($errors{23505} // 0, 0, "no duplicate key in $commits commits");
-ok($c->wait_online(90), 'all online');
+ok($c->wait_online, 'all online');
 $c->sync;
 my $rows = $c->query(1, 'SELECT count(*) FROM a');
 cmp_ok($rows, '>=', $commits, "all commits are there");

@@ -27,7 +27,7 @@ sub becomes
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $pattern = ref $expected ? $expected : qr/\A\Q$expected\E\z/;
 	my $found;
-	poll_until(60, sub { ($found = anyway($c, $node, $sql)) =~ $pattern });
+	poll_until(sub { ($found = anyway($c, $node, $sql)) =~ $pattern });
 	return like($found, $pattern, $name);
 }
 
@@ -42,7 +42,7 @@ sub behind_its_back
 	$c->script($node, $sql);
 	run_as_server(@ctl, 'stop');
 	$c->start($node);
-	$c->wait_online(60, $node) or timed_out("node $node did not come back");
+	$c->wait_online($node) or timed_out("node $node did not come back");
 	return;
 }
 

@@ -60,7 +60,7 @@ sub unreplicated
 	$c->script($node, $script);
 	run_as_server(@pg_ctl, 'stop');
 	$c->start($node);
-	$c->wait_online(60) or die "node $node did not come back";
+	$c->wait_online or die "node $node did not come back";
 	return;
 }
 

@@ -42,7 +42,7 @@ sub change_alone
 		pg_program('postgres'), $data, _write_file("$c->{dir}/alone.sql", @statements));
 	die $output if $output =~ /ERROR: |FATAL: /;
 	$c->start($node);
-	$c->wait_online(60) or die "node $node did not come back";
+	$c->wait_online or die "node $node did not come back";
 	return;
 }
 

@@ -20,7 +20,7 @@ sub becomes
 	my ($node, $sql, $expected, $name) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
 	my $found;
-	poll_until(120, sub { ($found = join '', map { $_ // '' } $c->try_anyway($node, $sql)) eq $expected });
+	poll_until(sub { ($found = join '', map { $_ // '' } $c->try_anyway($node, $sql)) eq $expected });
 	return is($found, $expected, $name);
 }
 
@@ -77,7 +77,7 @@ for my $mode ('synchronous', 'eventual')
 	is(($c->command('sandbox', 'status', $c->{dir}))[0], 8, 'mtm sandbox status fails too');
 	my $json = decode_json(($c->mtm('status', '--json'))[1]);
 	is_deeply([ $json->{health}, $json->{last_equal}, map { $_->{subject} } @{ $json->{differences} } ], [ 'degraded', undef, $subject ], 'as JSON');
-	ok(poll_until(30, sub { metric(2, 'mtm_unresolved_differences') == 1 }), 'the metric');
+	ok(poll_until(sub { metric(2, 'mtm_unresolved_differences') == 1 }), 'the metric');
 	like(page(2), qr/g-degraded"><h1>There are unresolved differences.*$remedy/s, 'the page');
 	unlike(page(2) . $c->query(2, 'SELECT status_text FROM mtm.status()'), qr/secret|it's/, 'which names nothing');
 	is(http_get($c->http_port(2), '/read-write')->{status}, 200, 'the node still gets clients');
@@ -85,7 +85,7 @@ for my $mode ('synchronous', 'eventual')
 	# With node 3 down, a manual comparison finds the first table equal, and another one different
 	lose_row('other', 2);
 	$c->stop(3);
-	poll_until(60, sub { $c->query(2, 'SELECT count(*) FROM mtm.nodes() WHERE enabled') == 2 });
+	poll_until(sub { $c->query(2, 'SELECT count(*) FROM mtm.nodes() WHERE enabled') == 2 });
 	$c->query(2, 'BEGIN READ ONLY; SELECT count(*) FROM mtm.verify_tables(); ROLLBACK');
 	becomes(1, $UNRESOLVED, 2, 'a manual finding is recorded, and "not compared" resolves nothing');
 	set_interval(1);
@@ -93,7 +93,7 @@ for my $mode ('synchronous', 'eventual')
 	set_interval(0);
 	$c->stop;
 	$c->start;
-	$c->wait_online(60);
+	$c->wait_online;
 	becomes($_, $UNRESOLVED, 2, "node $_ has both findings after a restart of all nodes") for $c->nodes;
 
 	lose_row('other', 1, 3);
@@ -101,7 +101,7 @@ for my $mode ('synchronous', 'eventual')
 	becomes($_, $UNRESOLVED, 1, "an equal table resolves only its own finding on node $_") for $c->nodes;
 	$c->query(1, "DROP TABLE $NAME");
 	set_interval(1);
-	ok(poll_until(120, sub { metric(3, 'mtm_last_equal_timestamp_seconds') > 0 }), 'the next pass finds the nodes equal');
+	ok(poll_until(sub { metric(3, 'mtm_last_equal_timestamp_seconds') > 0 }), 'the next pass finds the nodes equal');
 	set_interval(0);
 	cmp_ok(metric(3, 'mtm_last_equal_timestamp_seconds'), '<=', time, 'not in the future');
 	cmp_ok(metric(3, 'mtm_last_equal_timestamp_seconds'), '>=', $^T, 'nor before this test');
@@ -126,21 +126,21 @@ for my $mode ('synchronous', 'eventual')
 		$c->query(1, "INSERT INTO other VALUES ('secret')");
 		lose_row('other', 1, 2);
 		$c->try(3, 'UPDATE other SET id = id');
-		ok(poll_until(60, sub { metric(3, 'mtm_quarantined') == 1 && metric(1, 'mtm_unacknowledged_differences') == 1 }),
+		ok(poll_until(sub { metric(3, 'mtm_quarantined') == 1 && metric(1, 'mtm_unacknowledged_differences') == 1 }),
 			'metrics of a quarantine and of overwritten rows');
-		ok(poll_until(60, sub { page(1) =~ /acknowledge_differences.*It is quarantined.*mtm node resume 3/s }), 'the page has both remedies');
+		ok(poll_until(sub { page(1) =~ /acknowledge_differences.*It is quarantined.*mtm node resume 3/s }), 'the page has both remedies');
 		($code, $text) = $c->command('status', '-d', $c->uri(3));
 		like("$code $text", qr/^[48] .*\n +.*mtm node resume 3/s, 'so has mtm status on that node');
 		unlike($text, qr/restart/, 'where a restart would not help');
 		like(join(' ', $c->mtm('node', 'resume', 3)), qr/^8 .*need review.*Node 3 is online/s, 'the node is resumed');
-		$c->wait_online(60);
+		$c->wait_online;
 		like(join(' ', $c->mtm('status')), qr/^8 .*verify --acknowledge/s, 'overwritten rows remain a problem');
 		$c->query($_, 'SELECT mtm.acknowledge_differences()') for $c->nodes;
-		ok(poll_until(60, sub { ($c->mtm('status'))[0] == 0 }), 'until they are acknowledged');
+		ok(poll_until(sub { ($c->mtm('status'))[0] == 0 }), 'until they are acknowledged');
 
 		lose_row('other', 3);
 		$c->query(1, 'DELETE FROM other');
-		ok(poll_until(60, sub { metric(3, 'mtm_apply_stopped') == 1 && page(3) =~ /<h1>This node has stopped/ }), 'a node that lacks a row stops');
+		ok(poll_until(sub { metric(3, 'mtm_apply_stopped') == 1 && page(3) =~ /<h1>This node has stopped/ }), 'a node that lacks a row stops');
 		my $status = 'SELECT status_text FROM mtm.status()';
 		like(($c->try_anyway(3, $status))[0], qr/secret.*mtm node resume 3/, 'a superuser sees the key');
 		$text = ($c->try_anyway(3, "SET ROLE clerk; $status"))[0] . qx(psql -X -d '@{[ $c->uri(3) ]} user=clerk' -c '' 2>&1);

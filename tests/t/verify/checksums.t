@@ -93,7 +93,7 @@ becomes($c, 3, $COUNTS, '11 11 0', 'every node knows who has found differences')
 like($c->log(1), qr/WARNING: .*11 differences .*"checksum" in table public\.t\b/, 'there is a warning');
 $c->kill(2);
 $c->start(2);
-$c->wait_online(60);
+$c->wait_online;
 becomes($c, 2, $COUNTS, '11 11 0', 'a crash neither loses nor repeats them');
 is($c->query(1, q{SELECT kind, origin, relation, local_row->>'n', remote_row->>'n' FROM mtm.differences WHERE key = '(id)=(1)'}),
 	'checksum|3|public.t|5|-5', 'both values are saved');

@@ -7,7 +7,7 @@ use lib $FindBin::Bin, "$FindBin::Bin/..";
 
 use Encode ();
 use File::Copy qw(copy);
-use MtmCluster qw(poll_until run_program);
+use MtmCluster qw($TIMEOUT poll_until run_program);
 use MtmCommand qw(mtm_is psql_ok);
 use MtmDamage qw(lose_rows);
 use Scenarios;
@@ -70,20 +70,20 @@ subtest 'a slow comparison' => sub {
 
 subtest interruption => sub {
 	my $pid = open(my $out, '-|', $mtm, @verify, qw(big1 big2 --jobs 2 --rate 32kB --quiet)) or die "$mtm: $!";
-	ok(poll_until(60, sub { scans(2) == 2 }), 'two jobs scan at the same time');
+	ok(poll_until(sub { scans(2) == 2 }), 'two jobs scan at the same time');
 	kill 'INT', $pid;
 	like(join('', <$out>), qr/big\d, public.big\d: not compared: interrupted\nThe comparison is incomplete/, 'the report');
 	close $out;
 	is($? >> 8, 4, 'the exit code');
-	ok(poll_until(60, sub { !grep { scans($_) } $c->nodes }), 'the scans end');
+	ok(poll_until(sub { !grep { scans($_) } $c->nodes }), 'the scans end');
 };
 
 subtest 'node resume' => sub {
-	my @resume = (qw(node resume 3 --timeout 60 -d), $login);
+	my @resume = (qw(node resume 3 --timeout), $TIMEOUT, '-d', $login);
 	my $stop = sub {
 		lose_rows($c, 'high', $_[0], 3);
 		$c->query(1, "UPDATE high SET id = id WHERE id = 20");
-		poll_until(60, sub { $c->status_of(3) eq 'disabled' }) or die 'node 3 did not stop';
+		poll_until(sub { $c->status_of(3) eq 'disabled' }) or die 'node 3 did not stop';
 	};
 	mtm_is('an unknown node', 1, qr/has no node "9"/, qw(node resume 9 -d), $c->uri(1));
 	mtm_is('a node that works', 0, qr/Node 3 is online/, @resume);
@@ -120,7 +120,7 @@ subtest 'files are replaced by older copies' => sub {
 	$c->skip_comparison('differences are planted');
 	copy("$c->{dir}/old$_", $files[$_]) or die $! for 0, 1;
 	$c->start(3);
-	$c->wait_online(60) or die "node 3 did not come back\n";
+	$c->wait_online or die "node 3 did not come back\n";
 	is(join('', sort map { "$_->{text}\n" } @{ verify_json($c)->{lines} }), <<~'TEXT', 'the lost changes');
 		public.restored (id)=(1): v is '1' on node 3, '2' on nodes 1 and 2
 		public.restored (id)=(2): the row is present on node 3, missing on nodes 1 and 2

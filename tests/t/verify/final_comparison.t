@@ -47,9 +47,9 @@ ok(!-e $timeouts, 'which does not make the test flaky');
 ends('a test can opt out', q{MtmCompare::skip_comparison($dir, 'planted')}, 0, qr/^ok 2 # skip nodes not compared: planted/m);
 
 $c->start(3);
-ok($c->wait_online(60), 'all nodes are online');
+ok($c->wait_online, 'all nodes are online');
 $c->query(1, 'DELETE FROM t');
-ok(poll_until(60, sub { $c->status_of(2) eq 'disabled' }), 'the node that lacks the row stops');
+ok(poll_until(sub { $c->status_of(2) eq 'disabled' }), 'the node that lacks the row stops');
 ends('a disabled node fails, although the others are equal', '', 1, qr/node 2 is disabled/);
 $c->expect_disabled(2, 'a row was removed there');
 

@@ -93,7 +93,7 @@ subtest synchronous => sub {
 	$c->query($_, qq{SELECT nextval(s) FROM unnest('{plain,cached,turned,late}'::regclass[]) s, generate_series(1, 20 * $_)}) for 2, 1, 3;
 	$c->kill(3);
 	$c->start(3);
-	$c->wait_online(60) or die "node 3 did not come back\n";
+	$c->wait_online or die "node 3 did not come back\n";
 	$c->sync;
 	$c->query(1, 'ALTER SEQUENCE turned INCREMENT -1; ALTER SEQUENCE late SET LOGGED');
 	$c->script(1, setup_script(@scenarios));

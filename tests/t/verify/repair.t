@@ -137,7 +137,7 @@ sub check_under_load
 
 	# An asynchronous UPDATE carries the whole row, so there only the delta column stays wrong.
 	my $stop = start_writers($c, map { [ $_, 0.01, sub { 'UPDATE counter SET n = n + 1 WHERE id = ' . (1 + int rand 20) } ] } 1 .. 3);
-	MtmCluster::poll_until(60, sub { $c->query(2, 'SELECT sum(n) FROM counter') > 20 });
+	MtmCluster::poll_until(sub { $c->query(2, 'SELECT sum(n) FROM counter') > 20 });
 	repair_is($c, [qw(counter --yes)], 0, qr/sent 20 of 20/, 'rows that all nodes keep changing are repaired');
 	my $acknowledged = 0;
 	$acknowledged += $_ for $stop->();
@@ -198,7 +198,7 @@ for my $mode (qw(synchronous eventual))
 		is($c->query(1, q{SELECT local_row->>'n' FROM mtm.differences WHERE key = '(id)=(6)' AND relation = 'public.vals'}),
 			6, 'with its values');
 		repair_is($c, [], 0, qr/The nodes are the same/, 'a repeated repair has nothing to ask');
-		ok(MtmCluster::poll_until(30, sub { ($c->mtm('status'))[0] == 0 }), 'the status shows no problem');
+		ok(MtmCluster::poll_until(sub { ($c->mtm('status'))[0] == 0 }), 'the status shows no problem');
 		check_races($c) if $sync;
 		$c->destroy;
 	};

@@ -71,8 +71,8 @@ sub check_vote
 {
 	my $orphans = qr/node 1 has 2 unacknowledged.*node 1: Key \(parent\)=\(1\).*node 1: Key \(parent\)=\(2\)/s;
 	$c->try(3, q{INSERT INTO parent VALUES (11, 'a'), (12, 'b')});
-	MtmCluster::poll_until(60, sub { $c->status_of(3) eq 'disabled' }) or die 'node 3 was not quarantined';
-	$c->wait_online(60, 1, 2) or die 'the majority did not continue';
+	MtmCluster::poll_until(sub { $c->status_of(3) eq 'disabled' }) or die 'node 3 was not quarantined';
+	$c->wait_online(1, 2) or die 'the majority did not continue';
 	mtm_is('node resume 3 --timeout 60', 8, qr/$orphans.*Node 3 is online/s, 'resume names the orphans of a vote');
 	mtm_is($_, 8, $orphans, "so does $_") for 'cluster repair --yes', 'node resume 3', 'cluster verify --acknowledge';
 	$c->query(1, 'ALTER TABLE parent RENAME TO renamed');

@@ -78,7 +78,7 @@ like(anyway($c, 2, 'SELECT mtm.return_to_service(NULL)'), qr/^55000/, 'and a sto
 anyway($c, 2, $_) for q{ALTER SYSTEM SET work_mem = '5MB'}, 'SELECT pg_reload_conf()';
 becomes($c, 2, 'SHOW work_mem', '5MB', 'without the cause');
 is(anyway($c, 2, $RESUME), 'applied', 'the entry is applied');
-ok($c->wait_online(60), 'and the node serves');
+ok($c->wait_online, 'and the node serves');
 $c->everywhere_is('SELECT id, (SELECT count(*) FROM mtm.differences) FROM triggered', '1|0', 'with nothing lost');
 
 # Swaps a text in the log files of node 2 for one of the same length
@@ -101,14 +101,14 @@ sub overwrite_in_log
 my $applier = $c->worker_pid(2, 'applier');
 $c->pause_appliers(2);
 $c->query(1, q{INSERT INTO letter VALUES ('pay 100')});
-poll_until(60, sub { $c->count_in_entries(2, 'pay 100') }) or timed_out('node 2 did not get the entry');
+poll_until(sub { $c->count_in_entries(2, 'pay 100') }) or timed_out('node 2 did not get the entry');
 overwrite_in_log('pay 100', 'pay 900');
 kill 'CONT', $applier;
 becomes($c, 2, $STATUS, qr/^disabled\|.*could not read log entry \d+/s, 'a damaged log entry stops the node');
 is(anyway($c, 2, 'TABLE letter'), '', 'and is not applied');
 overwrite_in_log('pay 900', 'pay 100');
 is(anyway($c, 2, $RESUME), 'applied', 'until the file reads correctly again');
-ok($c->wait_online(60), 'then the node serves');
+ok($c->wait_online, 'then the node serves');
 $c->everywhere_is('TABLE letter', 'pay 100', 'with the row that was committed');
 
 # --- it is not ---
@@ -163,7 +163,7 @@ $c->query(1, q{INSERT INTO disc VALUES (3, '<(18,18),10>')});
 becomes($c, 2, 'SELECT array_agg(id ORDER BY id) FROM disc', '{1,3}', 'a forced row displaces only rows that it really excludes');
 
 is(anyway($c, 2, 'SELECT mtm.return_to_service(NULL)'), 't', 'it can be returned to service');
-ok($c->wait_online(60), 'and serves');
+ok($c->wait_online, 'and serves');
 $c->query(1, 'INSERT INTO gone VALUES (2)');
 becomes($c, 2, $STATUS, qr/^disabled\|.*"public.gone" does not exist/, 'from then on nothing is skipped');
 

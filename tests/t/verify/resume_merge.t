@@ -27,7 +27,7 @@ sub stop_merge
 	$c->sync;
 	$c->query(2, "TRUNCATE mtm.differences; DELETE FROM obstacle; INSERT INTO obstacle VALUES ('$place', '$sqlstate')");
 	$c->query(1, $_) for @statements;
-	poll_until(60, sub { $c->query(2, 'SELECT status_text FROM mtm.status()') =~ /obstacle in $place.*mtm node resume 2/ })
+	poll_until(sub { $c->query(2, 'SELECT status_text FROM mtm.status()') =~ /obstacle in $place.*mtm node resume 2/ })
 		or die "the merge did not stop in $place";
 	return;
 }
@@ -77,7 +77,7 @@ mtm_is('node resume 2', 8, qr/skipped: 2.*mtm cluster repair/s, 'changes that ca
 is($c->query(2, $rows), '(1,6,1) (2,6,2) (4,0,4)', 'but not the rest of their transactions');
 is($c->query(2, q{SELECT kind, origin, key, remote_row->>'u' FROM mtm.differences ORDER BY key}),
 	"skipped|1|(id)=(1)|10\nskipped|1|(id)=(3)|3", 'they are recorded');
-ok(poll_until(30, sub { join(' ', $c->mtm('status')) =~ /^[1-9].*mtm\.differences/s }), 'and are a problem in the status');
+ok(poll_until(sub { join(' ', $c->mtm('status')) =~ /^[1-9].*mtm\.differences/s }), 'and are a problem in the status');
 
 $c->query(2, 'DELETE FROM obstacle');
 $c->query(1, 'INSERT INTO t VALUES (6, 0, 1); INSERT INTO child VALUES (1, 3)');
@@ -92,7 +92,7 @@ $c->query($_, 'UPDATE t SET n = n + 1') for 1, 2;
 $c->everywhere_is('SELECT sum(n) FROM t', 23, 'later changes of the repaired rows reach both nodes');
 $c->query($_, sprintf $member, 'parted') for 1, 2;
 mtm_is('cluster verify --acknowledge', 0, qr/The nodes are the same/, 'acknowledging');
-ok(poll_until(30, sub { ($c->mtm('status'))[0] == 0 }), 'clears the status');
+ok(poll_until(sub { ($c->mtm('status'))[0] == 0 }), 'clears the status');
 
 stop_merge('index', 'P0001', 'INSERT INTO t VALUES (7)');
 $c->query(1, "SET LOCAL allow_system_table_mods = on; UPDATE mtm.journal$_ SET changes = '\\x01010000007f'") for 1 .. 3;

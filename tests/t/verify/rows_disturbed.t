@@ -47,7 +47,7 @@ sub start_slow_scan
 	$s->send(verdicts('rate => 8'));
 	for my $node ($c->nodes)
 	{
-		poll_until(60, sub { $c->query($node, "SELECT count(*) $SCANS AND wait_event_type = 'Extension'") == 1 })
+		poll_until(sub { $c->query($node, "SELECT count(*) $SCANS AND wait_event_type = 'Extension'") == 1 })
 			or die "no scan on node $node";
 	}
 	return;
@@ -70,7 +70,7 @@ is(($s->receive)[0], "same|{1,2,3}|1|\nsame|{1,2,3}|0|", 'after TRUNCATE the tab
 $c->query(1, $FILL);
 start_slow_scan();
 $c->query(3, "SELECT pg_cancel_backend(pid) $SCANS");
-poll_until(60, sub { $c->query(3, "SELECT count(*) $SCANS") == 0 });
+poll_until(sub { $c->query(3, "SELECT count(*) $SCANS") == 0 });
 $c->query(2, 'TRUNCATE big');
 is(($s->receive)[0], "not compared|{1,2}|0|node 3: canceling statement due to user request\nsame|{1,2,3}|0|",
 	'a cancelled scan leaves that node out, for that table');
@@ -80,7 +80,7 @@ my $pid = $s->query('SELECT pg_backend_pid()');
 start_slow_scan();
 $c->query(1, "SELECT pg_cancel_backend($pid)");
 is($s->received_state, '57014', 'the caller can cancel');
-ok(poll_until(60, sub { !grep { $c->query($_, "SELECT count(*) $SCANS") } $c->nodes }), 'which ends the scans on all nodes');
+ok(poll_until(sub { !grep { $c->query($_, "SELECT count(*) $SCANS") } $c->nodes }), 'which ends the scans on all nodes');
 
 my $locker = $c->session(2);
 $locker->query($_) for 'BEGIN', 'REINDEX TABLE big';
@@ -95,7 +95,7 @@ seek $file, 5 * 8192, 0;
 print $file "\xff" x 64;
 close $file or die "$path: $!";
 $c->start(3);
-$c->wait_online(60);
+$c->wait_online;
 like($c->query(3, verdicts($_)), qr/^not compared\|\{1,2\}\|1000\|node 3: invalid page in block 5 .*\nsame/, "an unreadable page, $_")
 	for 'slice_bytes => 0', 'slice_bytes => 300000';
 is($c->query(1, 'SELECT subject, odd_nodes FROM mtm.unresolved_differences()'), 'public.big|{3}', 'which the other nodes know of');

@@ -37,7 +37,7 @@ sub check_hot_rows
 	my $burst = q{DO 'BEGIN FOR i IN 1..100 LOOP UPDATE hot SET v = random(); COMMIT; PERFORM pg_sleep(0.001); END LOOP; END'};
 	my $stop = start_writers($c, [ 1, 0, sub { $burst } ]);
 	my $result;
-	poll_until(60, sub { ($result) = compare_rows($c, 3, q{'{hot}'}); $result->{verdict} ne 'same' });
+	poll_until(sub { ($result) = compare_rows($c, 3, q{'{hot}'}); $result->{verdict} ne 'same' });
 	like("$result->{verdict}: $result->{detail}", qr/^not compared: 1 row kept changing; an exact/, 'a hot row is not compared');
 	is((compare_rows($c, 3, q{'{hot}', exact => true}))[0]{verdict}, 'same', 'unless the writers may be paused');
 	$stop->();
