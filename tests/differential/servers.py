@@ -2,6 +2,7 @@
 
 import copy
 import os
+import random
 import re
 import shutil
 import subprocess
@@ -187,6 +188,17 @@ class Cluster:
             node.admin.execute("SELECT pg_reload_conf()")
             # Give the nodes different OID counters.
             node.admin.execute("CREATE TEMP TABLE skew (t text); DROP TABLE skew;" * (3 * n))
+        if "eventual" not in options:
+            self.set_leader(random.Random(os.environ.get("MTM_TEST_SEED")).choice(list(self.nodes)))
+
+    def set_leader(self, n):
+        def obstacle():
+            leaders = {node.admin.value("SELECT leader_id FROM mtm.status()") for node in self.nodes.values()}
+            for old in leaders - {n, None}:
+                with closing(self.nodes[old].in_database(HOME if self.is_standard else "mydb").admin) as home:
+                    home.execute(f"SELECT mtm.set_leader({n}) FROM mtm.status() WHERE leader_id = my_node_id")
+            return leaders - {n}
+        wait_until(f"node {n} does not become the leader", obstacle)
 
     def destroy(self):
         for node in self.nodes.values():

@@ -60,6 +60,7 @@ sub new
 		$self->home->query(1, $_)
 			for q{SELECT mtm.set_consistency('strict-leased')}, 'SELECT FROM mtm.replicate_all_databases()', 'CREATE DATABASE mydb';
 	}
+	$self->_set_first_leader;
 	return $self;
 }
 

@@ -18,8 +18,10 @@ BEGIN
 
 use FaultCluster;
 use FaultRun;
+use MtmVerdict qw($SEED);
 
-my ($seconds, $seed) = ($ARGV[0] // 60, $ARGV[1] // time % 1_000_000_000);
+my ($seconds, $seed) = ($ARGV[0] // 60, $ARGV[1] // $SEED);
+$SEED = $seed;
 my $c = FaultCluster->new(nodes => 3);
 my $run = FaultRun->new($c, say => sub { note(@_) });
 note("seed $seed");

@@ -27,11 +27,12 @@ BEGIN
 use FaultCluster;
 use FaultRun;
 use File::Path qw(make_path);
+use MtmVerdict qw($SEED);
 use Time::HiRes qw(time);
 
 my ($minutes, $seed, $only) = @ARGV;
 die "usage: soak.pl MINUTES [SEED] [ONLY]\n" unless ($minutes // '') =~ /^\d+(\.\d+)?$/;
-$seed = time % 1_000_000_000 | 0 unless $seed;
+$SEED = $seed ||= $SEED;
 my $end = time + $minutes * 60;
 my ($c, $run, $rounds, %count) = (undef, undef, 0);
 my $comparisons = 0;

@@ -29,8 +29,7 @@
 #	my ($code, $text) = $c->mtm('switchover', '--from', 1);
 #
 # Environment: MTM (the command), MTM_TEST_SECONDS (length of a load, default
-# 10), MTM_TEST_PORT (first port to try, default 7700), MTM_TEST_LEADER (node
-# that leads when a test begins; who that is is left to chance without it),
+# 10), MTM_TEST_PORT (first port to try, default 7700), MTM_TEST_SEED (decides which node leads first),
 # MTM_TEST_PARALLEL (a value of multimaster.debug_parallel_apply),
 # MTM_TEST_DELEGATION (turns multimaster.debug_delegation on),
 # MTM_TEST_AWAY (down or paused: a further node misses the whole test; see ../README.md),
@@ -41,9 +40,11 @@ use strict;
 use warnings;
 
 use Cwd qw(abs_path);
+use Digest::MD5 qw(md5);
 use Exporter 'import';
 use File::Basename qw(basename dirname);
 use File::Path qw(make_path);
+use IO::Socket::UNIX;
 use JSON::PP;
 use List::Util qw(all max);
 use POSIX qw(ceil);
@@ -56,11 +57,11 @@ use MtmPreparer;
 use MtmPsql;
 use MtmServer qw(free_ports pg_program programs_for_initdb short_tempdir);
 use MtmSession;
-use MtmVerdict qw(exit_code forbid_retry in_time timed_out);
+use MtmVerdict qw($SEED exit_code forbid_retry in_time timed_out);
 use MtmWait;
 use MtmWire;
 
-our @EXPORT = qw(load_seconds search_seconds $TIMEOUT poll_until happens_within postgres_version postgres_has expect_kills in_time timed_out);
+our @EXPORT = qw(load_seconds search_seconds $SEED $TIMEOUT poll_until happens_within postgres_version postgres_has expect_kills in_time timed_out);
 our @EXPORT_OK = qw(run_program);
 
 my $here = dirname(abs_path(__FILE__));
@@ -69,6 +70,7 @@ my $tools = "$here/../tools";
 my $mtm = $ENV{MTM} // "$here/../../cli/mtm";
 my $EXIT_TIMEOUT = 7;	# of mtm
 my %alive;
+my ($clusters, $loads) = (0, 0);
 
 # How long a load lasts, and the longer ones in proportion
 sub load_seconds
@@ -193,8 +195,32 @@ sub new
 	$self->query(1, join '; ', map { "ALTER DATABASE mydb SET multimaster.$_" } @{ $options{override} }) if $standard && $options{override};
 	chomp($self->{referee_uri} = _mtm('sandbox', 'uri', $self->{dir}, 'referee')) if $referee;
 	$self->_keep_away($nodes + $further, $ENV{MTM_TEST_AWAY}, $prepares) if $further;
-	$self->set_leader($ENV{MTM_TEST_LEADER}) if $ENV{MTM_TEST_LEADER} && $self->{mode} ne 'eventual';
+	my $leader = $self->_set_first_leader;
+	$self->_await_writer($leader) if $leader && $options{proxy};
 	return $self;
+}
+
+sub _set_first_leader
+{
+	my ($self) = @_;
+	my $leader = 1 + unpack('N', md5(join ' ', $SEED, $test_name, ++$clusters)) % $self->{nodes};
+
+	return if $self->{mode} eq 'eventual';
+	$self->set_leader($leader);
+	return $leader;
+}
+
+# Returns when the proxies send writers to that node alone
+sub _await_writer
+{
+	my ($self, $node) = @_;
+	poll_until(sub {
+		my $admin = IO::Socket::UNIX->new(Peer => "$self->{dir}/haproxy/admin.sock") or die "admin.sock: $!";
+		print $admin "show stat\n";
+		return join(' ', map { /^writer_nodes,node(\d+),(?:[^,]*,){15}UP/ } <$admin>) eq $node;
+	}) or timed_out("HAProxy does not take node $node for the writer");
+	$self->_tell_pgbouncer('RECONNECT');
+	return;
 }
 
 sub nodes { my ($self) = @_; return 1 .. $self->{nodes}; }
@@ -242,8 +268,15 @@ sub _add_to_pgbouncer
 	open my $file, '>', $ini or die "$ini: $!";
 	print $file $text;
 	close $file or die "$ini: $!";
-	my ($code, $said) = run_program(pg_program('psql'), '-Xq', '-d', $self->proxy_uri('any') . ' dbname=pgbouncer', '-c', 'RELOAD');
-	die "could not reload PgBouncer: $said" if $code != 0;
+	$self->_tell_pgbouncer('RELOAD');
+	return;
+}
+
+sub _tell_pgbouncer
+{
+	my ($self, $command) = @_;
+	my ($code, $said) = run_program(pg_program('psql'), '-Xq', '-d', $self->proxy_uri('any') . ' dbname=pgbouncer', '-c', $command);
+	die "PgBouncer: $command: $said" if $code != 0;
 	return;
 }
 
@@ -558,7 +591,8 @@ sub set_leader
 	my $leader = sub { my ($id) = $self->try_anyway($_[0], 'SELECT leader_id FROM mtm.status()'); return $id };
 	my $from = 0;
 
-	poll_until(sub { ($from) = join(' ', map { $leader->($_) } $self->nodes) =~ /^(\d+)(?: \1)*$/ })
+	# A referee that was elected hands the leadership on
+	poll_until(sub { ($from) = join(' ', map { $leader->($_) } $self->nodes) =~ /^([1-9]\d*)(?: \1)*$/ and $self->uri($from) })
 		or timed_out('the nodes do not agree on a leader');
 	return if $from == $node;
 	$self->home->query($from, "SELECT mtm.set_leader($node, '$TIMEOUT s')");
@@ -675,6 +709,7 @@ sub load_command
 	# Deadlocks between sessions of one node are resolved soon
 	$options{set} //= "SET deadlock_timeout = '50ms'";
 	$options{seconds} //= load_seconds();
+	$options{seed} //= $SEED + $loads++;
 	$options{settle} //= $TIMEOUT;
 	for my $name (sort keys %options)
 	{

@@ -1,6 +1,7 @@
 # Decides how a test with servers has ended, beyond what its assertions say.
 #
 # A test fails if a server's log shows a crash (MtmLogs.pm).
+# It prints its seed, $SEED, which is MTM_TEST_SEED if that is set.
 # It is given up after MTM_TEST_LIMIT seconds, if that is set.
 #
 # tests/run retries a failed test only if the test has added its name to the
@@ -22,7 +23,9 @@ use Test::More;
 use MtmLogs qw(dead_postmasters log_lines log_problems);
 use MtmWait ();
 
-our @EXPORT_OK = qw(timed_out in_time forbid_retry exit_code);
+our @EXPORT_OK = qw($SEED timed_out in_time forbid_retry exit_code);
+
+our $SEED = $ENV{MTM_TEST_SEED} //= 1 + int rand 1_000_000;
 
 # What a node logs when its data does not fit a change from another node
 my $REPLICATION_STOPPED = qr/applier (?:cannot go on|failed and will retry)|node stops applying|cannot merge|diverge/;
@@ -100,6 +103,9 @@ END
 			print $f "$0\n";
 			close $f;
 		}
+		my $builder = Test::More->builder;
+		if ($status || !$builder->is_passing) { diag("MTM_TEST_SEED=$SEED"); }
+		elsif ($builder->current_test) { note("MTM_TEST_SEED=$SEED"); }
 	}
 	$? = $status;
 }

@@ -27,7 +27,8 @@ def names(text: str) -> tuple[str, ...]:
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seed", type=int, default=int(time.time()) % 10 ** 7 * 100, help="first seed (default: a fresh one)")
+    parser.add_argument("--seed", type=int, default=os.environ.get("MTM_TEST_SEED") or int(time.time()) % 10 ** 7 * 100,
+                        help="first seed (default: MTM_TEST_SEED, or a fresh one)")
     parser.add_argument("--seeds", type=int, default=1, help="number of seeds")
     parser.add_argument("--duration", type=float, default=Options.duration, help="seconds after which no fault begins")
     parser.add_argument("--patience", type=int, default=Options.patience, help="seconds after which a wait is a hang")

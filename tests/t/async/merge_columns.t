@@ -156,7 +156,7 @@ $c->everywhere_is('SELECT c1, c2, c3, total, (SELECT sum(n) FROM counter WHERE i
 
 # ---- random updates of constrained columns ----
 
-srand($ENV{MTM_TEST_SEED} // 1);
+srand $SEED;
 $c->query(1, "CREATE TABLE seat (id int PRIMARY KEY, u int UNIQUE, v int UNIQUE, low int, high int, CHECK (low <= high),
 		next int REFERENCES seat (u) ON UPDATE CASCADE, n int NOT NULL DEFAULT 0);
 	SELECT mtm.set_column_merge('seat'), mtm.set_delta_column('seat', 'n');

@@ -114,10 +114,9 @@ my @family = ($parent, child('ON UPDATE CASCADE DEFERRABLE INITIALLY DEFERRED'),
 	'CREATE TABLE other (id int PRIMARY KEY, v int REFERENCES child ON DELETE CASCADE, p int REFERENCES parent (u) ON DELETE SET NULL)');
 my %columns = (parent => [qw(id u)], child => [qw(id v p)], other => [qw(id v p)]);
 my $alone = $c->session(1);
-my $seed = $ENV{MTM_SEED} // int rand 100_000;
 begin_with(@family);
 $alone->query($_) for (map { s/TABLE/TEMP TABLE/r } @family), 'INSERT INTO parent VALUES (1, 1), (2, 2)';
-srand $seed;
+srand $SEED;
 
 sub any_of { my (@choice) = @_; return $choice[ rand @choice ]; }
 
@@ -139,7 +138,7 @@ for (1 .. 600)
 }
 settle();
 my $all = 'SELECT ' . join ', ', map { "(SELECT array_agg(t ORDER BY id) FROM $_ t)" } sort keys %columns;
-is($_->query($all), $alone->query($all), "random transactions, MTM_SEED=$seed") for $one, $two;
+is($_->query($all), $alone->query($all), 'random transactions') for $one, $two;
 is($two->query('SELECT count(*) FROM mtm.journal1'), 0, 'in all that, the other node has changed nothing by itself');
 is($_->query('SELECT count(*) FROM mtm.conflict_history'), 0, 'and there was no conflict') for $one, $two;
 

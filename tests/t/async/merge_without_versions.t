@@ -139,12 +139,11 @@ $sessions[2]->query('INSERT INTO late VALUES (3, 2), (1, 1)');
 kill 'CONT', $exchange[2];
 all_have('late', '(1,1)', 'also when one more node has inserted it');
 
-my $seed = $ENV{MTM_TEST_SEED} // int rand 100_000;
-srand $seed;
+srand $SEED;
 for my $round (1 .. 20)
 {
 	my @values = map { join(',', map { sprintf '(%d, %d)', rand 12, rand 12 } 1 .. 10) . ' ON CONFLICT DO NOTHING' } @sessions;
-	all_have(inserted_apart($both, @values), undef, "random rows, seed $seed");
+	all_have(inserted_apart($both, @values), undef, 'random rows');
 }
 
 done_testing;

@@ -2,8 +2,8 @@
 # repeated for longer than 10 s, no client sees an error but 40001 and 40P01, and
 # the nodes are identical afterwards.
 #
-# MTM_TEST_SEED chooses the statements, and DDL_STATEMENTS how many.  The default is 60 with a
-# fixed seed, or 200 with a new seed if MTM_TEST_SECONDS is at least 60.
+# MTM_TEST_SEED chooses the statements, and DDL_STATEMENTS how many.  The default is 60,
+# or 200 if MTM_TEST_SECONDS is at least 60.
 
 use strict;
 use warnings;
@@ -15,11 +15,9 @@ use MtmServer qw(pg_program);
 use Test::More;
 use Time::HiRes qw(sleep time);
 
-my $seed = $ENV{MTM_TEST_SEED} // (load_seconds() >= 60 ? time % 1000000 : 1);
 my $statements = $ENV{DDL_STATEMENTS} // (load_seconds() >= 60 ? 200 : 60);
 my $starving_s = 10;
-note("seed $seed");
-srand $seed;
+srand $SEED;
 
 # a machine that stalls for a second must not look like a lost majority
 my $c = MtmCluster->new(set => ['multimaster.heartbeat_recv_timeout=5s']);

@@ -8,14 +8,13 @@ use warnings;
 
 use FindBin;
 use lib "$FindBin::Bin/..";
-use MtmCluster qw(poll_until run_program);
+use MtmCluster qw($SEED poll_until run_program);
 use MtmSession;
 use MtmStatements;
 use Test::More;
 
 my $total = $ENV{MTM_TEST_STATEMENTS} // 500;
 my $between = 250;		# statements from one look at the nodes to the next
-my $seed = $ENV{MTM_TEST_SEED} // int(rand 1_000_000);
 my @roles = qw(chief keeper maker alice);
 my $SETTINGS = q(SET client_min_messages = error; SET lock_timeout = '2s'; SET statement_timeout = '20s');
 
@@ -26,7 +25,7 @@ for ([ 2, 'max_stack_depth', '512kB' ], [ 2, 'temp_file_limit', '100kB' ], [ 3, 
 	my ($node, $name, $value) = @$_;
 	$c->query($node, $_) for "ALTER SYSTEM SET $name = '$value'", 'SELECT pg_reload_conf()';
 }
-diag("seed $seed, $total statements");
+note("$total statements");
 
 # (a long name leaves one space to the next)
 my @commands = $c->session(1)->query('\h') =~ s/CONFIGURATION\K /  /gr =~ /(?<= {2})((?:[A-Z]+ )*[A-Z]+)\b/g;
@@ -123,7 +122,7 @@ sub look
 }
 
 furnish();
-my $next = MtmStatements->new(seed => $seed, roles => [ @roles, 'bob', 'postgres' ], new_roles => [ 'bob' ]);
+my $next = MtmStatements->new(seed => $SEED, roles => [ @roles, 'bob', 'postgres' ], new_roles => [ 'bob' ]);
 my (%busy, %states);
 my $done = 0;
 

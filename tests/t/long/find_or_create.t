@@ -10,6 +10,7 @@ use MtmCluster;
 use Test::More;
 
 my @KINDS = qw(cart customer profile);
+srand $SEED;
 my $c = MtmCluster->new(nodes => 3, mode => 'eventual', set => ['multimaster.heartbeat_recv_timeout=10s']);
 
 $c->query(1, <<'SQL');

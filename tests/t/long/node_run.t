@@ -11,10 +11,12 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program short_tempdir);
+use MtmVerdict qw($SEED);
 use POSIX ();
 use Test::More;
 use Time::HiRes qw(sleep);
 
+srand $SEED;
 my $repeats = $ENV{MTM_TEST_REPEATS} // 1;
 my $top = short_tempdir();
 my $base = free_ports(3) - 1;

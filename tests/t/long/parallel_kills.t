@@ -140,6 +140,7 @@ for my $case ([qw(single replica)], [qw(random replica)], [qw(random logical)], 
 }
 
 # A frozen worker stops its node, which must say so
+srand $SEED;
 my $c = create_cluster('multimaster.debug_parallel_apply=single', 'multimaster.apply_error_timeout=1');
 my $updates = 0;
 my @workers;

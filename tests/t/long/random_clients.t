@@ -15,6 +15,7 @@ use Test::More;
 use Time::HiRes qw(sleep time);
 
 my $CLIENTS = 9;
+srand $SEED;
 my $c = MtmCluster->new(nodes => 3, set => [ 'max_prepared_transactions=20', 'deadlock_timeout=50ms', 'multimaster.max_apply_delay=50ms' ]);
 my $files = File::Temp->newdir;
 local $SIG{PIPE} = 'IGNORE';
@@ -173,7 +174,7 @@ for my $number (0 .. $CLIENTS - 1)
 	my $pid = fork // die "fork: $!";
 	if ($pid == 0)
 	{
-		srand;
+		srand $SEED + $number;
 		POSIX::_exit(eval { run_client($number); 1 } ? 0 : do { warn $@; 1 });
 	}
 	$running{$pid} = 1;

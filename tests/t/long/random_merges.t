@@ -16,6 +16,7 @@ use Test::More;
 use Time::HiRes qw(sleep time);
 
 my $KEYS = 5;
+srand $SEED;
 my $c = MtmCluster->new(nodes => $ENV{NODES} // 3, mode => 'eventual',
 	set => [ 'wal_level=logical', 'deadlock_timeout=20ms', 'multimaster.max_send_delay=5' ]);
 

@@ -10,6 +10,7 @@ use POSIX ();
 use Time::HiRes ();
 
 use MtmServer qw(pg_program run_as_server);
+use MtmVerdict qw($SEED);
 
 our @EXPORT = qw(compare_rows change_alone start_writers);
 
@@ -63,7 +64,7 @@ sub start_writers
 		next if $pid;
 
 		my $done = 0;
-		srand;
+		srand $SEED + @pipes;
 		eval {
 			my $session = $c->session($node);
 			until (-e $stop || getppid != $parent)
