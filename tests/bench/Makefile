@@ -1,8 +1,8 @@
 # Speed of a cluster next to one stock server, in one run.  Needs the command
 # mtm built and the extension installed.
 #
-#	make bench								all PARTS (19 minutes, 15 GB in MTM_TEST_DIR); see docs/reference/performance.md
-#	make bench PREVIOUS=PGBIN				also compares with the build in that PostgreSQL (23 minutes)
+#	make bench								all PARTS (35 minutes, 15 GB in MTM_TEST_DIR); see docs/reference/performance.md
+#	make bench PREVIOUS=PGBIN				also compares with the build in that PostgreSQL (40 minutes)
 #	make bench PARTS="slow trips"			only these.  The tables of each part are kept in build/bench.
 #	make bench BENCH="--rounds 1"			only pgbench, with these options (see bench.pl)
 #	make workloads							application workloads and apply capacity
@@ -14,6 +14,8 @@
 #	make slow SLOW="--only flush"			(see slow.pl)
 #	make databases							four busy databases next to one (see databases.pl)
 #	make hot_rows							busy apply workers when all transactions update a few rows
+#	make figures							durations and rates that tests record, next to their aims
+#	make figures FIGURES=t/long/overload.t	(those of t/long only on request)
 #	make size								what a commit costs as things grow
 #	make catchup							a node that was away during 1,000,000 row changes
 #	make catchup CATCHUP="--changes 100000 --rows 10"
@@ -25,7 +27,7 @@
 #	make grow								a server of 10 GB becomes three nodes (40 GB)
 #	make verify								comparing the nodes, next to COPY TO (10 GB; see verify.pl)
 BENCH ?= --systems physical,relaxed,cluster --cells n:1,n:16 --scale 4 --turn 5 --rounds 3 --plot ../../build/throughput.svg
-PARTS ?= $(if $(filter file,$(origin BENCH)),slow hot_rows databases pgbench workloads trips,pgbench)
+PARTS ?= $(if $(filter file,$(origin BENCH)),slow hot_rows databases pgbench workloads trips figures,pgbench)
 PREVIOUS ?=
 SLOW ?=
 DATABASES ?=
@@ -38,6 +40,7 @@ AWAY ?= --seconds 600
 GROW ?=
 BACKLOG ?=
 VERIFY ?=
+FIGURES ?= $(shell cd .. && grep -rl --include='*.t' --exclude-dir=long --exclude-dir=tools record_speed | sort)
 
 CFLAGS ?= -O2 -g
 COMPARE = $(if $(PREVIOUS),--previous $(PREVIOUS))
@@ -89,6 +92,10 @@ pgbench: relay
 	mkdir -p ../../build
 	./bench.pl $(COMPARE) $(BENCH)
 
+figures:
+	$(MAKE) -C ../faults all >&2
+	./figures.pl $(FIGURES)
+
 size:
 	./size.pl $(SIZE)
 
@@ -117,4 +124,4 @@ release-steps:
 clean:
 	rm -f slow_waits.so
 
-.PHONY: release-steps clean bench disk slow hot_rows databases relay trips workloads pgbench size catchup large backlog away grow verify
+.PHONY: release-steps clean bench disk slow hot_rows databases relay trips workloads pgbench figures size catchup large backlog away grow verify

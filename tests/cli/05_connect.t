@@ -4,6 +4,7 @@ use warnings;
 
 use IO::Socket::INET;
 use MtmCli;
+use MtmVerdict qw(record_speed);
 use Test::More;
 use Time::HiRes qw(time);
 
@@ -22,7 +23,7 @@ foreach my $command ('status', 'nodes')
 	my $start = time();
 	mtm_fails("$command: no answer", 3, qr/no answer within 1\.0 s/,
 		$command, '-t', '1', '-d', 'host=127.0.0.1 dbname=x sslmode=disable port=' . ($BASE_PORT + 5));
-	cmp_ok(time() - $start, '<', 8, "$command: gave up long before the 10 s that are the default");
+	record_speed(time() - $start, '<', 8, "$command with a timeout of 1 s gives up, s");
 	mtm_fails("$command: the first of two addresses does not answer", 3, qr/port @{[$BASE_PORT + 6]} failed: Connection refused/,
 		$command, '-t', '2', '-d', 'host=127.0.0.1,127.0.0.1 dbname=x sslmode=disable port=' . join ',', $BASE_PORT + 5, $BASE_PORT + 6);
 	close $silent;

@@ -6,7 +6,6 @@ use IPC::Run qw(run start finish timeout);
 use JSON::PP;
 use MtmCli;
 use Test::More;
-use Time::HiRes qw(sleep time);
 
 my $dir = scratch_name();
 
@@ -172,10 +171,8 @@ is((mtm('sandbox', 'start', $dir, '2', '--wait', '-t', '2'))[0], 7, 'waiting for
 mtm_ok('stop', 'sandbox', 'stop', $dir);
 like((mtm('sandbox', 'stop', $dir))[2], qr/node 2: not running/, 'stop of a stopped sandbox');
 is((mtm('sandbox', 'status', $dir))[0], 5, 'status of a stopped sandbox');
-my $start = time();
 is(system('bash', '-c', "x=\$($MTM sandbox start '$dir' --wait 2>&1) && [[ \$x == *'node 3: online'* ]]"), 0,
-	'start in a command substitution');
-cmp_ok(time() - $start, '<', 60, 'and it ends');
+	'start in a command substitution ends');
 mtm_ok('immediate stop', 'sandbox', 'stop', $dir, '--mode', 'immediate');
 
 # a postmaster.pid that names a stranger is no reason to kill it

@@ -71,7 +71,6 @@ $c->everywhere_is('SELECT count(*) FROM after_cuts', '0', 'and the cluster goes 
 # --- a host name whose look-up takes as long as nothing else here ---
 
 {
-	my $lookup_s = 40;
 	open my $f, '>', "$c->{dir}/hosts" or die $!;
 	print $f "127.0.0.1 localhost\n", $c->{net}->address(3), " db3\n";
 	close $f;
@@ -79,16 +78,19 @@ $c->everywhere_is('SELECT count(*) FROM after_cuts', '0', 'and the cluster goes 
 	system('mount', '--bind', "$c->{dir}/hosts", '/etc/hosts') == 0 or die 'mount failed';	# for this test alone
 	$c->home->query(1, sprintf q{SELECT mtm.alter_node(3, 'host=db3 port=5432 dbname=%s user=postgres')}, $c->home_name);
 	ok($c->wait_online, 'all are online with a host name');
-	$c->disk($_, lookup_ms => $lookup_s * 1000) for 1, 2;
-	my $start = time;
-	$c->kill_server(3);
-	sleep 2;
-	ok(poll_until(sub { ($c->try($_, 'INSERT INTO after_cuts VALUES (1) ON CONFLICT DO NOTHING'))[1] eq '' }),
-		"node $_ commits") for 1, 2;
-	in_time(time - $start, '<', $lookup_s - 5, 'while the name of the lost node is looked up');
-	$c->disk($_, lookup_ms => 0) for 1, 2;
-	$c->start_server(3);
-	ok($c->wait_online, 'and node 3 comes back');
+	for my $lookup_s (40, 3600)
+	{
+		$c->disk($_, lookup_ms => $lookup_s * 1000) for 1, 2;
+		$c->kill_server(3);
+		sleep 2;
+		ok(poll_until(sub { ($c->try($_, 'INSERT INTO after_cuts VALUES (1) ON CONFLICT DO NOTHING'))[1] eq '' }),
+			"node $_ commits while a lookup of the lost node takes $lookup_s s") for 1, 2;
+		$c->disk($_, lookup_ms => 0) for 1, 2;
+		last if $lookup_s == 3600;
+		$c->start_server(3);
+		ok($c->wait_online, 'and node 3 comes back');
+		$c->compare_nodes;
+	}
 }
 
 done_testing();

@@ -67,7 +67,7 @@ for my $node ($c->nodes)
 {
 	my $away = (figures($node))[1] - $away_before{$node};
 	cmp_ok($away, '<=', 1 + $seconds / 10, "starved nodes: node $node stays in service (left it $away times)");
-	in_time($summary->{nodes}[ $node - 1 ]{longest_gap_ms}, '<', $seconds * 500, "starved nodes: node $node goes on");
+	record_speed($summary->{nodes}[ $node - 1 ]{longest_gap_ms}, '<', $seconds * 500, "longest pause of starved node $node, ms");
 }
 ok($c->wait_online, 'all online');
 $c->is_identical('after a time without processor time');

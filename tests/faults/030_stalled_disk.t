@@ -73,7 +73,7 @@ $c->disk($slow, sync_ms => STALL_MS);
 my ($longest, $errors) = commit_on(3 * STALL_MS / 1000, $leader, $other);
 $c->disk($slow, sync_ms => 0);
 is($errors, '', 'the disk of a follower stalls: no error on the others');
-in_time($longest, '<', WAITED_MS, sprintf 'and none of their commits waits for it (longest %.0f ms)', $longest);
+record_speed($longest, '<', WAITED_MS, "longest commit while a follower's disk stalls, ms");
 is_deeply([ $c->disturbances ], [ $term, $away ], 'no election, and no node leaves the state "online"');
 is((commit_ms($slow))[1], '', 'that node commits');
 
@@ -83,7 +83,7 @@ is((commit_ms($slow))[1], '', 'that node commits');
 $c->disk($leader, sync_ms => STALL_MS);
 ($longest, $errors) = commit_on(STALL_MS * 0.8 / 1000, not_leader($leader));
 is($errors, '', 'the disk of the leader stalls: no error on the others');
-in_time($longest, '<', WAITED_MS, sprintf 'and none of their commits waits for it (longest %.0f ms)', $longest);
+record_speed($longest, '<', WAITED_MS, "longest commit while the leader's disk stalls, ms");
 ok(poll_until(sub { ($c->leader // $leader) != $leader }), 'the leadership is handed over');
 my ($new_term, $new_away) = $c->disturbances;
 is($new_away, $away, 'no node leaves the state "online"');

@@ -57,11 +57,11 @@ use MtmPreparer;
 use MtmPsql;
 use MtmServer qw(free_ports pg_program programs_for_initdb short_tempdir);
 use MtmSession;
-use MtmVerdict qw($SEED exit_code forbid_retry in_time timed_out);
+use MtmVerdict qw($SEED exit_code forbid_retry record_speed timed_out);
 use MtmWait;
 use MtmWire;
 
-our @EXPORT = qw(load_seconds search_seconds $SEED $TIMEOUT poll_until happens_within postgres_version postgres_has expect_kills in_time timed_out);
+our @EXPORT = qw(load_seconds search_seconds $SEED $TIMEOUT poll_until happens_within postgres_version postgres_has expect_kills record_speed timed_out);
 our @EXPORT_OK = qw(run_program);
 
 my $here = dirname(abs_path(__FILE__));

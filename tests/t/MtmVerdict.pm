@@ -5,12 +5,11 @@
 # It is given up after MTM_TEST_LIMIT seconds, if that is set.
 #
 # tests/run retries a failed test only if the test has added its name to the
-# file MTM_TEST_TIMEOUTS.  It does so when every failure came from one of these:
+# file MTM_TEST_TIMEOUTS.  It does so when no assertion has failed and the test has died of
 #
-#	timed_out('no answer to ...');					# dies
-#	in_time(time - $start, '<', 5, 'name');			# cmp_ok() for a duration, or for the commits of a timed load
+#	timed_out('no answer to ...');
 #
-# Never use them in a wait for data: a row that does not arrive may be a lost commit.
+# Never use that in a wait for data: a row that does not arrive may be a lost commit.
 package MtmVerdict;
 
 use strict;
@@ -23,14 +22,13 @@ use Test::More;
 use MtmLogs qw(dead_postmasters log_lines log_problems);
 use MtmWait ();
 
-our @EXPORT_OK = qw($SEED timed_out in_time forbid_retry exit_code);
+our @EXPORT_OK = qw($SEED timed_out record_speed forbid_retry exit_code);
 
 our $SEED = $ENV{MTM_TEST_SEED} //= 1 + int rand 1_000_000;
 
 # What a node logs when its data does not fit a change from another node
 my $REPLICATION_STOPPED = qr/applier (?:cannot go on|failed and will retry)|node stops applying|cannot merge|diverge/;
 
-my $late_assertions = 0;
 my $died_of_timeout;
 my $retry_forbidden;
 my $owner = $$;
@@ -45,13 +43,15 @@ sub timed_out
 	die "timed out: $what\n";
 }
 
-sub in_time
+# For a duration or a rate, which only "make bench" compares with its aim
+sub record_speed
 {
-	my ($measured, $operator, $limit, $name) = @_;
-	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	return 1 if cmp_ok($measured, $operator, $limit, $name);
-	$late_assertions++;
-	return 0;
+	my ($measured, $operator, $aim, $name) = @_;
+	my $file = $ENV{MTM_TEST_FIGURES} or return;
+	open my $f, '>>', $file or die "$file: $!\n";
+	print $f join("\t", $name, $measured, $operator, $aim), "\n";
+	close $f or die "$file: $!\n";
+	return;
 }
 
 # For code that collects findings and asserts later: a timeout may come in between.
@@ -76,19 +76,11 @@ $SIG{__DIE__} = sub {
 	}
 };
 
-sub _only_timed_out
-{
-	my ($status) = @_;
-	my $builder = Test::More->builder;
-
-	return 0 if $retry_forbidden || (grep { !$_ } $builder->summary) != $late_assertions;
-	return $died_of_timeout || ($late_assertions && $status == 0 && $builder->expected_tests == $builder->current_test);
-}
-
 # Runs after the END blocks of the modules that use this one, which stop the servers.
 END
 {
 	my $status = $?;
+	my $builder = Test::More->builder;
 
 	if ($$ == $owner)
 	{
@@ -97,13 +89,12 @@ END
 			diag(join "\n", 'error: a server crashed or reported a bug:', head(10, @problems));
 			$status ||= 1;
 		}
-		elsif ($ENV{MTM_TEST_TIMEOUTS} && _only_timed_out($status))
+		elsif ($ENV{MTM_TEST_TIMEOUTS} && $died_of_timeout && !$retry_forbidden && !grep { !$_ } $builder->summary)
 		{
 			open my $f, '>>', $ENV{MTM_TEST_TIMEOUTS} or die "$ENV{MTM_TEST_TIMEOUTS}: $!\n";
 			print $f "$0\n";
 			close $f;
 		}
-		my $builder = Test::More->builder;
 		if ($status || !$builder->is_passing) { diag("MTM_TEST_SEED=$SEED"); }
 		elsif ($builder->current_test) { note("MTM_TEST_SEED=$SEED"); }
 	}

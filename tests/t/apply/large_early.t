@@ -126,7 +126,7 @@ sub sum_is
 	sum_is($ROWS, 'it is everywhere');
 	my @results = $small->stop;
 	my $longest = max(map { $_->{longest} } @results);
-	in_time($longest, '<', max(1, $seconds / 2), sprintf 'nobody waited for it (commit %.1f s, longest wait %.2f s)', $seconds, $longest);
+	record_speed($longest, '<', max(1, $seconds / 2), 'longest commit beside a large one, s');
 	is(scalar(grep { $_->{commits} == 0 || $_->{failures} > 0 } @results), 0, 'nobody failed');
 	is(said(2) + said(3), $before, 'no node had to apply it in its turn');
 	$c->everywhere_is('SELECT v, count(*) FROM plain GROUP BY 1 ORDER BY 1', "1|5000\n2|5000", 'a table without a key');
@@ -155,7 +155,7 @@ sub sum_is
 	is($s->received_state, '', 'a large transaction while a row is locked elsewhere');
 	is($holder->state('COMMIT'), '40001', 'an idle transaction gives way');
 	sum_is($ROWS, 'it is everywhere');
-	set_value(2, 'max_apply_delay', '1min');
+	set_value(2, 'max_apply_delay', '1h');
 }
 
 # E3: who has one of its rows and commits first wins, at once, also where all of
@@ -172,12 +172,10 @@ sub sum_is
 
 	# its own node would tell the others to give it up, before or after they have to
 	kill 'STOP', $s->{backend};
-	my $began = time;
 	is($first->state('COMMIT'), '', 'the earlier one commits');
 	ok(poll_until(sub { said(3, 'it blocked an earlier') > $before }), 'where the large one had been applied it is aborted');
 	kill 'CONT', $s->{backend};
 	sum_is(1000, 'it is everywhere');
-	in_time(time - $began, '<', 40, 'and waited for nobody');
 	is($s->received_state, '40001', 'the large one conflicts with it');
 	wait_no_early('nobody applies it any more', 2, 3);
 	is(said(3, 'it blocked an earlier'), $before + 1, 'it was aborted once');
@@ -216,7 +214,7 @@ sub sum_is
 	is($ddl->state('COMMIT'), '', 'a change of the table commits');
 	is($s->received_state, '40001', 'the large transaction does not');
 	wait_no_early('nobody applies it any more', 1, 3);
-	set_value(2, 'max_apply_delay', '1min');
+	set_value(2, 'max_apply_delay', '1h');
 	$c->everywhere_is('SELECT sum(added), sum(v) FROM l', 7 * $ROWS . "|$sum", 'the table has changed everywhere');
 }
 
@@ -240,7 +238,7 @@ sub sum_is
 	my @states = sort map { $_->received_state } @both;
 	is("@states", ' 40001', 'of two that conflict one commits');
 	sum_is($ROWS, 'which is everywhere');
-	set_value($_, 'max_apply_delay', '1min') for 1, 2;
+	set_value($_, 'max_apply_delay', '1h') for 1, 2;
 }
 
 # Statements do not make it wait for its turn

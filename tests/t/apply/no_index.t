@@ -10,7 +10,6 @@ use lib "$FindBin::Bin/..";
 
 use MtmCluster;
 use Test::More;
-use Time::HiRes qw(time);
 
 my $ROWS = $ENV{MTM_TEST_ROWS} // 20_000;
 
@@ -28,27 +27,15 @@ sub same
 	return;
 }
 
-# Seconds until node 2 has applied what node 1 does
-sub apply_seconds
-{
-	my ($sql) = @_;
-	$c->query(1, $sql);
-	my $began = time;
-	$c->sync(1, 2);
-	return time - $began;
-}
-
 $c->query(1, 'CREATE TABLE plain (a int, b text)');
 $c->query(1, 'ALTER TABLE plain REPLICA IDENTITY FULL');
 $c->query(1, "INSERT INTO plain SELECT g, md5(g::text) FROM generate_series(1, $ROWS) g");
 $c->sync;
-my $update = apply_seconds('UPDATE plain SET b = b || \'x\'');
-my $delete = apply_seconds('DELETE FROM plain WHERE a > 10');
-note(sprintf '%d rows: UPDATE applied %.1f s, DELETE %.1f s after its commit', $ROWS, $update, $delete);
-same('plain', 10, 'every row changed');
 
-# A quadratic search examines 2 * 10^8 rows, more than 30 s of computing
-in_time($update + $delete, '<', 30, 'the search is not quadratic');
+# The search is not quadratic.  The statistics of the second statement include the first.
+reads_at_most('plain', "UPDATE plain SET b = b || 'x'", $ROWS, 10 * $ROWS, 'every row changed');
+reads_at_most('plain', 'DELETE FROM plain WHERE a > 10', 2 * $ROWS - 10, 20 * $ROWS, 'nearly every row deleted');
+is($c->query(2, 'SELECT count(*) FROM plain'), 10, 'ten are left');
 
 # Rows that a hash must not mix up
 $c->query(1, 'CREATE TABLE odd (n numeric, f float8, t text, j json, p point)');

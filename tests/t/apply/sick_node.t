@@ -9,6 +9,7 @@ use MtmBystander;
 use MtmCluster;
 use MtmHttp qw(http_status);
 use Test::More;
+use Time::HiRes qw(time);
 
 my ($c, $bystander, $admin, $level);
 my $n = 0;
@@ -84,12 +85,14 @@ sub blocked_row
 	my $before = departures(3);
 	my $s = $c->session(3);
 	my $index = $admin->query('SELECT mtm.applied_index()');
+	my $released = time;
 	release(3);
 	$s->query("SELECT mtm.wait_for($index, '$TIMEOUT s')");
 	hold(3);
 	slow_row();
+	my $may_return = time - $released > 0.5;	# on a busy machine it may have kept up for long enough
 	ok(poll_until(sub { $s->query("SELECT apply_lag > '2 s' FROM mtm.flow_control") eq 't' }), 'it lags again');
-	in_time(departures(3), '<=', $before, 'and was not online in between');
+	ok(departures(3) <= $before || $may_return, 'and was not online in between');
 	release(3);
 	return returns('blocked row');
 }

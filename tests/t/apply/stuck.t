@@ -106,10 +106,8 @@ my (undef, $error) = $c->try($STUCK, 'SELECT count(*) FROM t');
 like($error, qr/this node accepts no sessions: an error keeps it .*could not extend file "attic".*state is "stuck".*Check free disk space/s,
 	'new clients are told the cause and the remedy');
 is($old_session->state('SELECT count(*) FROM t'), '57P03', 'clients that were there read no old rows');
-$old_session->query('SET multimaster.read_consistency = strong');
-$began = time;
-is($old_session->state('BEGIN'), '57P03', 'nor does a strong read begin');
-in_time(time - $began, '<', 5, 'which does not wait for what does not come');
+$old_session->query("SET multimaster.read_timeout = '1h'; SET multimaster.read_consistency = strong");
+is($old_session->state('BEGIN'), '57P03', 'nor does a strong read begin, or wait for what does not come');
 is(ask($STUCK, "SELECT state || ': ' || advice FROM mtm.catchup WHERE id = $STUCK"),
 	'stuck: stuck: an error keeps it from applying, see mtm.status()', 'mtm.catchup there');
 

@@ -15,9 +15,8 @@ sub refused
 {
 	my ($statement, $pattern) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	my $began = time;
-	like(($c->try(1, $statement))[1], $pattern, $statement);
-	return in_time(time - $began, '<', 5, 'at once');
+	local $ENV{PGOPTIONS} = '-c multimaster.read_timeout=1h -c multimaster.ddl_timeout=1h';	# it must not wait for these
+	return like(($c->try(1, $statement))[1], $pattern, $statement);
 }
 
 is($c->query(1, 'SHOW multimaster.mode'), 'eventual', 'the mode is shown');

@@ -14,6 +14,7 @@ use Time::HiRes qw(time);
 use MtmCommand;
 use MtmLogs qw(watch_logs);
 use MtmServer qw(free_ports pg_program);
+use MtmVerdict qw(record_speed);
 
 plan skip_all => 'needs root and Debian\'s pg_createcluster' if $> != 0 || !-x '/usr/bin/pg_createcluster';
 
@@ -52,8 +53,7 @@ my @create = ('cluster', 'create', "one=port=$port dbname=mydb", 'two=port=' . (
 
 my $started = time;
 my $text = mtm_ok('two fresh servers become a cluster', @create);
-my $seconds = time - $started;
-ok($seconds < 60, sprintf 'in %.0f s', $seconds);
+record_speed(time - $started, '<', 60, 'two fresh servers become a cluster, s');
 like($text, qr/either stops all writes.*--referee/s, 'with a warning');
 like($text, qr/^two: node 2 is online$/m, 'both are online');
 like(qx(pg_lsclusters), qr/one +$port online.*two +\d+ online/s, "Debian's tools know that they run");

@@ -17,6 +17,7 @@ use POSIX ();
 use Test::More;
 use Time::HiRes qw(sleep time);
 
+use List::Util qw(max);
 use MtmCluster;
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
@@ -96,6 +97,7 @@ my %wrong = (
 for my $what (sort keys %wrong)
 {
 	my ($server, $pattern) = @{ $wrong{$what} };
+	my $longest = 0;
 	local $ENV{PGPASSWORD} = 'wrong';
 	for my $command (grep { /$only/ } @commands)
 	{
@@ -105,9 +107,10 @@ for my $what (sort keys %wrong)
 		# what works on a directory sees first that there is none
 		my $is_told = $said =~ $pattern || $said =~ /\Q$new\E is (?:not a standby created by mtm|not a data directory|not the data directory of a node)/;
 		ok($code =~ /^[236]$/ && $is_told, "$command, $what: it says so") or diag("exit code $code: $said");
-		in_time(time - $start, '<', 30, 'soon');
+		$longest = max($longest, time - $start);
 		ok(!-e $new && !-e "$new.mtm" && !-e "$new.rebuild", 'and makes nothing');
 	}
+	record_speed($longest, '<', 30, "slowest command with $what, s");
 }
 is($c->query(1, $left), '0', 'nothing was changed on the nodes');
 is($c->query(1, "SELECT string_agg(id || state || service, ' ' ORDER BY id) FROM mtm.nodes()"),

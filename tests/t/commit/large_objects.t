@@ -269,8 +269,8 @@ close $f;
 
 sub start_pgbench
 {
-	my ($node, $seconds) = @_;
-	my @command = ('timeout', $seconds + 60, pg_program('pgbench'), '-n', '-f', $script, '-c', 4, '-j', 1, '-T', $seconds,
+	my ($node) = @_;
+	my @command = (pg_program('pgbench'), '-n', '-f', $script, '-c', 4, '-j', 1, '-T', 2 * $TIMEOUT,
 		'--max-tries=0', '--failures-detailed', $c->uri($node));
 	my $pid = open(my $out, '-|') // die "fork: $!";
 	if ($pid == 0)
@@ -278,18 +278,21 @@ sub start_pgbench
 		open STDERR, '>&', \*STDOUT;
 		exec @command or exit 127;
 	}
-	return $out;
+	return [ $pid, $out ];
 }
 
-my @running = map { start_pgbench($_, 6) } 1 .. 3;
+my @running = map { start_pgbench($_) } 1 .. 3;
 sleep 2;
+$c->wait_for_commits(15);
 $c->kill(3);
 sleep 1;
 $c->start(3);
+sleep 2;
+kill 'ALRM', map { $_->[0] } @running;	# as when their time is over
 my $done = 0;
 for my $node (1 .. 3)
 {
-	my $out = $running[ $node - 1 ];
+	my $out = $running[ $node - 1 ][1];
 	my $output = do { local $/; <$out> } // '';
 	close $out;
 	my ($n) = $output =~ /transactions actually processed: (\d+)/;

@@ -74,6 +74,16 @@ sub is_held_back
 	return ok(!has_output($w) || $holder->query($READ) eq '57P03 I', "$name waits for the node with the lease");
 }
 
+sub is_not_held_back
+{
+	my ($w, $sql, $expected, $name) = @_;
+	my $waits = "SELECT wait_event FROM mtm.waits WHERE pid = $w->{pid} AND wait_event = 'MultimasterReadLease'";
+	my $event = '';
+	$w->put('Q', "$sql\0");
+	poll_until(sub { has_output($w) || ($event = $watcher{ $w->{node} }->query($waits)) });
+	return is($event . $w->answer, $expected, $name);
+}
+
 my @reads = (
 	[ 'a query', $READ, '1 I' ],
 	[ 'a function', 'SELECT v()', '1 I' ],
@@ -93,8 +103,7 @@ is(client(3, @LEASED, 'SET multimaster.read_lease = 0')->query($READ), '57P03 I'
 
 is_held_back($writer, 'UPDATE t SET v = 1; DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (3, 1)', 'COMMIT');
 poll_until(sub { $watcher{2}->query($READ) eq '1' }) or die "the commit does not reach node 2\n";
-is($bystander->query('TABLE quiet'), '7 I', 'another table can be read');
-in_time(has_output($writer) ? 1 : 0, '==', 0, 'before the commit returns');
+is_not_held_back($bystander, 'TABLE quiet', '7 I', 'another table can be read');
 is_held_back($_->[3], $_->[1], $_->[0]) for @reads;
 
 is($writer->answer, 'I', 'the commit returns although the node still hangs');
@@ -172,8 +181,7 @@ ok(hang(), 'the lease serves another database');
 is_held_back($writer, 'UPDATE t SET v = 5', 'a commit there');
 poll_until(sub { $other->query(2, $READ) eq '5' }) or die "the commit does not reach node 2\n";
 is_held_back($reader, $READ, 'a query there');
-is($bystander->query($READ), '2 I', "the home's table can be read");
-in_time(has_output($writer) ? 1 : 0, '==', 0, 'before the commit returns');
+is_not_held_back($bystander, $READ, '2 I', "the home's table can be read");
 kill 'CONT', $worker;
 is($writer->answer . $reader->answer, 'I5 I', 'both are answered afterwards');
 

@@ -376,7 +376,7 @@ SQL
 close $f;
 my @loads = map {
 	my $node = $_;
-	open my $out, '-|', "pgbench -n -f $file -D node=$node -D n=1 -c 1 -T 4 --max-tries=1000 '" . $c->uri($node) . "' 2>$file.$node"
+	open my $out, '-|', "pgbench -n -f $file -D node=$node -D n=1 -c 1 -t 100 --max-tries=1000 '" . $c->uri($node) . "' 2>$file.$node"
 		or die "pgbench: $!";
 	$out
 } $c->nodes;
@@ -388,7 +388,7 @@ for my $node ($c->nodes)
 	close $out;
 	my $done = $text =~ /number of transactions actually processed: (\d+)/ ? $1 : 0;
 	is($?, 0, "two-phase load on node $node: $done transactions") or diag(qx(head -20 $file.$node));
-	in_time($done, '>=', 3, 'some of which were rolled back');
+	cmp_ok($done, '>=', 3, 'some of which were rolled back');
 	$committed{$node} = join ',', grep { $_ % 3 } 1 .. $done;
 	unlink "$file.$node";
 }

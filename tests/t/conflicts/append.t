@@ -28,10 +28,14 @@ for my $run (
 {
 	my ($name, $isolation, $factor, $arguments, $options) = @$run;
 	my $file = "$dir/history.json";
-	my $summary = $c->load('append', isolation => $isolation, seconds => search_seconds($factor), clients_per_node => 3,
+	my $load = $c->start_load('append', isolation => $isolation, seconds => search_seconds($factor) + $TIMEOUT, clients_per_node => 3,
 		history => $file, %$options);
+	sleep search_seconds($factor);
+	$c->wait_for_commits(40);
+	$load->('end');
+	my $summary = $load->();
 	MtmCluster::load_is_fine($summary, "$name: load");
-	in_time($summary->{commits}, '>', 100, "$name: enough was committed");
+	cmp_ok($summary->{commits}, '>', 100, "$name: enough was committed");
 	MtmCluster::history_is_fine($file, "$name: history", @$arguments);
 }
 $c->is_identical('at the end');

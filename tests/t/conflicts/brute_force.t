@@ -13,9 +13,6 @@ use Time::HiRes qw(sleep time);
 
 $ENV{MTM_TEST_PORT} //= 7850;
 
-# Time for the applier to get its lock; seconds, generous: machines are busy
-my $AT_ONCE = 5;
-
 # Without fences around rows: who has lost before is to lose again
 my $c = MtmCluster->new(cluster => 'relaxed', nodes => 3,
 	set => [ 'multimaster.max_apply_delay=1500ms', 'autovacuum=off', 'multimaster.row_fence_timeout=0' ]);
@@ -353,7 +350,7 @@ for my $precedence ('off', 'on')
 		sleep 0.1;
 	}
 	is(($_->receive)[1], q{}, "$name: nobody fails") for @sessions;
-	in_time($took, '<', $AT_ONCE, "$name: nor waits");
+	record_speed($took, '<', 5, "longest TRUNCATE of a table that others read, precedence $precedence, s");
 	unlike($c->log(1), qr/was waiting for its turn to commit/, "$name: nor is handed over");
 }
 

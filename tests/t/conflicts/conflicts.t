@@ -9,9 +9,8 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
-use Time::HiRes qw(time);
 
-# Who had to wait for a deadlock check would wait long
+# Who had to wait for a deadlock check would outlast the test
 my $c = MtmCluster->new(cluster => 'relaxed', set => ['deadlock_timeout=1h']);
 my $PRECEDENCE = 'SET LOCAL multimaster.ddl_precedence = on';
 
@@ -29,21 +28,19 @@ $c->sync;
 
 my %sessions = map { $_ => $c->session($_) } $c->nodes;
 
-# Node 1 changes row $id; how long until node 2 has applied that
+# Node 1 changes row $id; returns when node 2 has applied that
 sub overrun
 {
 	my ($id) = @_;
-	my $start = time;
 	$c->query(1, "UPDATE t SET v = 'node 1' WHERE id = $id");
 	$c->sync(1, 2);
-	return time - $start;
+	return;
 }
 
 sub is_victim
 {
-	my ($name, $session, $seconds) = @_;
+	my ($name, $session) = @_;
 	local $Test::Builder::Level = $Test::Builder::Level + 1;
-	in_time($seconds, '<', 60, "$name: is aborted at once, not after deadlock_timeout");
 	is($session->query('SELECT 1'), '1', "$name: the connection lives on");
 	is($c->query(2, "SELECT count(*) FROM pg_locks WHERE locktype = 'relation' AND relation = 't'::regclass AND pid = $session->{backend}"),
 		'0', "$name: holds no lock any more");
@@ -51,45 +48,44 @@ sub is_victim
 }
 
 my $s = $sessions{2};
-my $seconds;
 
 $s->query('BEGIN');
 $s->query("UPDATE t SET v = 'victim' WHERE id = 1");
-$seconds = overrun(1);
+overrun(1);
 is($s->state('COMMIT'), '40001', 'idle in transaction, then COMMIT: 40001');
-is_victim('idle in transaction, then COMMIT', $s, $seconds);
+is_victim('idle in transaction, then COMMIT', $s);
 
 $s->query('BEGIN');
 $s->query("UPDATE t SET v = 'victim' WHERE id = 2");
-$seconds = overrun(2);
+overrun(2);
 is($s->state('SELECT 1'), '40001', 'idle in transaction, then a statement: 40001');
 like($s->state('SELECT 1'), qr/^(40001|25P02)$/, 'and so for every further statement');
 is($s->state('ROLLBACK'), '', 'until ROLLBACK');
-is_victim('idle in transaction, then a statement', $s, $seconds);
+is_victim('idle in transaction, then a statement', $s);
 
 $s->query('BEGIN');
 $s->query("UPDATE t SET v = 'victim' WHERE id = 3");
-$seconds = overrun(3);
+overrun(3);
 is($s->state('ROLLBACK'), '', 'idle in transaction, then ROLLBACK: no error');
-is_victim('idle in transaction, then ROLLBACK', $s, $seconds);
+is_victim('idle in transaction, then ROLLBACK', $s);
 
 $s->query('BEGIN');
 $s->query('SAVEPOINT a');
 $s->query("UPDATE t SET v = 'victim' WHERE id = 4");
 $s->query('SAVEPOINT b');
-$seconds = overrun(4);
+overrun(4);
 is($s->state('ROLLBACK TO a'), '40001', 'in a savepoint: ROLLBACK TO does not bring it back');
 is($s->state('COMMIT'), '40001', 'and COMMIT does not pretend');
-is_victim('in a savepoint', $s, $seconds);
+is_victim('in a savepoint', $s);
 
 $s->query('BEGIN');
 $s->query("UPDATE t SET v = 'victim' WHERE id = 5");
 $s->query('SAVEPOINT a');
 is($s->state('SELECT 1 / 0'), '22012', 'a failed subtransaction');
-$seconds = overrun(5);
+overrun(5);
 is($s->state('ROLLBACK TO a'), '40001', 'in a failed subtransaction: 40001');
 $s->query('ROLLBACK');
-is_victim('in a failed subtransaction', $s, $seconds);
+is_victim('in a failed subtransaction', $s);
 
 # What was given up before is not in the way
 $s->query('BEGIN');
@@ -105,9 +101,9 @@ is($s->state('COMMIT'), '', 'and commits');
 $s->send("DO \$\$ BEGIN BEGIN UPDATE t SET v = 'victim' WHERE id = 7; PERFORM pg_sleep(3600); "
 		. "EXCEPTION WHEN OTHERS THEN NULL; END; INSERT INTO t VALUES (1007, 'swallowed'); END \$\$");
 $c->wait_until_waits($s, "wait_event = 'PgSleep'");
-$seconds = overrun(7);
+overrun(7);
 is($s->received_state, '40001', 'plpgsql with WHEN OTHERS: 40001');
-is_victim('plpgsql with WHEN OTHERS', $s, $seconds);
+is_victim('plpgsql with WHEN OTHERS', $s);
 
 # Waits for a row lock of a third transaction while it blocks the applier
 my $other = $c->session(2);
@@ -117,20 +113,20 @@ $s->query('BEGIN');
 $s->query("UPDATE t SET v = 'victim' WHERE id = 8");
 $s->send("UPDATE t SET v = 'victim' WHERE id = 9");
 $c->wait_until_waits($s, "wait_event_type = 'Lock'");
-$seconds = overrun(8);
+overrun(8);
 is($s->received_state, '40001', 'waiting for a row lock: 40001');
 $s->query('ROLLBACK');
 is($other->state('COMMIT'), '', 'whoever is not in the way goes on');
-is_victim('waiting for a row lock', $s, $seconds);
+is_victim('waiting for a row lock', $s);
 
 $s->query('BEGIN');
 $s->query('SELECT * FROM t WHERE id = 10 FOR SHARE');
 $other->query('BEGIN');
 $other->query('SELECT * FROM t WHERE id = 10 FOR SHARE');
-$seconds = overrun(10);
+overrun(10);
 is($s->state('COMMIT'), '40001', 'row lock only, first holder: 40001');
 is($other->state('COMMIT'), '40001', 'row lock only, second holder: 40001');
-is_victim('row lock only', $s, $seconds);
+is_victim('row lock only', $s);
 
 $s->query('BEGIN; LOCK TABLE t IN SHARE MODE');
 $sessions{1}->send("UPDATE t SET v = 'patient' WHERE id = 11");
@@ -138,9 +134,9 @@ $c->wait_until_waits($sessions{1}, "wait_event_type = 'Lock'");
 is($s->state('COMMIT') . $sessions{1}->received_state, '', 'LOCK TABLE: a writer on another node waits, and both commit');
 
 $s->query("BEGIN; $PRECEDENCE; LOCK TABLE t IN SHARE MODE");
-$seconds = overrun(11);
+overrun(11);
 isnt($s->state('COMMIT'), '', 'LOCK TABLE with precedence: the holder is aborted');
-is_victim('LOCK TABLE', $s, $seconds);
+is_victim('LOCK TABLE', $s);
 
 $s->query('BEGIN ISOLATION LEVEL REPEATABLE READ');
 is($s->query('SELECT v FROM t WHERE id = 12'), 'first', 'repeatable read: first read');
@@ -262,7 +258,7 @@ for my $workload ('fk', 'unique', 'forupdate', 'bank')
 }
 $summary = $c->load('counter', isolation => 'rc', clients_per_node => 1, seconds => search_seconds());
 MtmCluster::load_is_fine($summary, 'one row incremented on all nodes');
-in_time($summary->{commits_per_second}, '>=', 100, 'at least 100 commits per second');
+record_speed($summary->{commits_per_second}, '>=', 100, 'increments of one row from all nodes, per second');
 $c->is_identical('after load');
 is($c->status_of($_), 'online', "node $_ is online") for $c->nodes;
 

@@ -62,7 +62,7 @@ for my $wait ('origin', 'all')
 	}
 	note(sprintf 'commit_wait = %s: a commit took %.1f ms (median; quickest %.1f) without, %.1f ms (%.1f) with a session idle in transaction',
 		$wait, median(@free), min(@free), median(@held), min(@held));
-	in_time(min(@held) - min(@free), '<=', $LIMIT_MS, "commit_wait = $wait: the commit is not held up");
+	record_speed(min(@held) - min(@free), '<=', $LIMIT_MS, "delay by an idle lock holder with commit_wait = $wait, ms");
 	is("@states", join(' ', ('40001') x $RUNS), "commit_wait = $wait: the idle session gets 40001");
 	is("@alive", join(' ', (1) x $RUNS), "commit_wait = $wait: its connection lives");
 	$c->everywhere_is('SELECT count(*) FROM t WHERE v = 2', $row, "commit_wait = $wait: nothing is lost");

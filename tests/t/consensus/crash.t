@@ -159,21 +159,14 @@ for my $round (1 .. 4)
 # A node that hangs is no crash: the others go on without it, and it comes back
 {
 	my $commits = sub { ($c->try_anyway($_[0], 'SELECT commits FROM mtm.stat_node'))[0] || 0 };
-	my $hung;
-	my $summary = under_load('node 2 hangs', sub {
+	under_load('node 2 hangs', sub {
 		$c->kill(2, 'STOP');
-		$hung = time;
+		sleep 4;
 		my %before = map { $_ => $commits->($_) } 1, 3;
 		# more than what was under way
-		poll_until(sub { time > $hung + 4 && !grep { $commits->($_) < $before{$_} + 20 } 1, 3 });
+		ok(poll_until(sub { $commits->($_) >= $before{$_} + 20 }), "node 2 hangs: node $_ goes on") for 1, 3;
 		$c->kill(2, 'CONT');
-		$hung = (time - $hung) * 1000;
 	});
-	for my $node (1, 3)
-	{
-		my $gap = $summary->{nodes}[ $node - 1 ]{longest_gap_ms};
-		in_time($gap, '<', $hung, "node 2 hangs: node $node goes on after $gap ms");
-	}
 }
 
 # An orderly stop under load, and a restart of all

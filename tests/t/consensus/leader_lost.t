@@ -55,7 +55,7 @@ for my $case (
 	{
 		my $gap = $summary->{nodes}[ $node - 1 ]{longest_gap_ms};
 		note("node $node stood still for $gap ms");
-		in_time($gap, '<', 7000, "$what: node $node goes on long before the timeout");
+		record_speed($gap, '<', 7000, "$what: pause of node $node, ms");
 	}
 	ok($c->wait_online, "$what: all online again");
 }

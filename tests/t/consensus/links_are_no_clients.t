@@ -79,7 +79,7 @@ if ($stop == 0)
 }
 my $began = time;
 ok(poll_until(sub { http_status($c->http_port(1), '/read-write') == 404 }), 'new clients are told to go elsewhere');
-in_time(time - $began, '<', 5, 'soon');
+record_speed(time - $began, '<', 5, 'a smart shutdown turns new clients away, s');
 ok(poll_until(sub { $c->query(2, 'SELECT coalesce(leader_id, 0) FROM mtm.status()') =~ /[23]/ }), 'another node leads');
 ok(poll_until(sub { $c->query(2, 'SELECT service FROM mtm.nodes() WHERE id = 1') eq 'draining' }), 'and knows why');
 is(waitpid($stop, 1), 0, 'the server waits for its client');
@@ -88,8 +88,8 @@ is($c->query(2, 'SELECT count(*) FROM t'), '20', 'who commits');
 $client->close;
 $began = time;
 waitpid $stop, 0;
-is($?, 0, 'the last client has gone: the server ends');
-in_time(time - $began, '<', 20, 'without waiting for links');
+is($?, 0, 'the last client has gone: the server ends, without waiting for links');
+record_speed(time - $began, '<', 20, 'and ends after its last client, s');
 $c->start(1);
 ok($c->wait_online, 'and comes back');
 

@@ -63,7 +63,7 @@ ok(poll_until(sub {
 $_->everywhere_is('SELECT sum(amount) FROM sale', $sum, 'with the right result') for $first, $second;
 configure(3, 'multimaster.debug_parallel_apply', 'off');
 
-configure(3, 'multimaster.max_apply_delay', '2min');
+configure(3, 'multimaster.max_apply_delay', '1h');
 my $obstacle = $first->relaxed_session(3);
 $obstacle->query('BEGIN; INSERT INTO sale VALUES (-100)');
 $sessions[0]->send("INSERT INTO sale SELECT -i, 'bulk', 1, sha512(i::text::bytea) FROM generate_series(1, 30000) i");

@@ -18,6 +18,7 @@ use Time::HiRes qw(sleep time);
 my $dir = lock_extension_directory();
 my $c = MtmCluster->new(nodes => 3, set => [ 'temp_file_limit=1MB', 'maintenance_work_mem=1MB',
 	'max_prepared_transactions=5', 'multimaster.heartbeat_recv_timeout=3s' ]);
+my @patient = (setup => ["SET multimaster.ddl_fence_timeout = '1h'"]);
 
 # Small extensions beside those of the server
 my @files;
@@ -181,14 +182,12 @@ SQL
 	is_deeply(\%states, { '' => 20 }, 'two nodes that change different tables at once do not fail');
 
 	# F5: on one node, too, and who would wait for who waits for him goes on
-	my ($a, $b) = map { $c->session(3) } 1, 2;
+	my ($a, $b) = map { $c->session(3, @patient) } 1, 2;
 	$_->query('BEGIN') for $a, $b;
 	$a->query('INSERT INTO one (id) VALUES (1)');
-	my $began = time;
 	$b->send('ALTER TABLE one ADD COLUMN b int');
 	$c->wait_until_waits($b, "wait_event_type = 'Lock'");
 	is($a->state('ALTER TABLE one ADD COLUMN a int'), '', 'a session changes the table that it has written, and that another one wants to change');
-	in_time(time - $began, '<', 9, 'without waiting for ddl_fence_timeout');
 	is($a->state('COMMIT'), '', 'it commits');
 	is($b->received_state, '', 'then the other one can');
 	is($b->state('COMMIT'), '', 'and commits');
@@ -203,7 +202,7 @@ LOCK TABLE public.one IN ACCESS EXCLUSIVE MODE;
 DO $$
 BEGIN
 	IF (SELECT backend_type FROM pg_stat_activity WHERE pid = pg_backend_pid()) <> 'client backend' THEN
-		PERFORM pg_sleep(120);
+		PERFORM pg_sleep(3600);
 	END IF;
 END $$;
 SQL
@@ -215,9 +214,7 @@ SQL
 	$c->query(1, "SELECT pg_cancel_backend($s->{backend})");
 	is($s->received_state, '57014', 'it can be cancelled');
 	like($s->{answer}, qr/NOTICE: .*waiting for node [23] to execute this transaction/, 'the client was told whom it waits for');
-	my $began = time;
-	is($c->session(2)->state('SELECT count(*) FROM one'), '', 'a reader elsewhere');
-	in_time(time - $began, '<', 20, 'does not wait for the end of the statement');
+	is($c->session(2)->state('SELECT count(*) FROM one'), '', 'a reader elsewhere does not wait for the end of the statement');
 	$c->everywhere_is("SELECT count(*) FROM pg_extension WHERE extname = 'mtm_test_slow'", '0', 'it has not happened');
 }
 
@@ -233,13 +230,13 @@ SQL
 	my $seconds = time - $began;
 	my @results = $small->stop;
 	my $longest = max(map { $_->{longest} } @results);
-	in_time($longest, '<', max(0.5, $seconds / 2), sprintf 'nobody waits for it (it took %.1f s, longest wait %.2f s)', $seconds, $longest);
+	record_speed($longest, '<', max(0.5, $seconds / 2), 'longest commit while another table is rewritten, s');
 	$c->everywhere_is("SELECT sum(v), max(pg_typeof(v)::text) FROM big", (150000 * 150001 / 2) . '|bigint', 'it is everywhere');
 }
 
 # With everything that a transaction may hold, and prepared
 {
-	my $s = $c->session(2);
+	my $s = $c->session(2, @patient);
 	$s->query($_) for 'BEGIN', 'CREATE SCHEMA mixed', 'CREATE TABLE mixed.t (id serial PRIMARY KEY, v text)',
 		"INSERT INTO mixed.t (v) SELECT repeat('m', 100) FROM generate_series(1, 5000)", 'ALTER TABLE mixed.t ADD COLUMN n int DEFAULT 3',
 		'TRUNCATE two', "SELECT lo_from_bytea(0, 'large')", 'CREATE MATERIALIZED VIEW mixed.m AS SELECT sum(n) AS n FROM mixed.t', 'NOTIFY mixed';
@@ -248,9 +245,7 @@ SQL
 		'5000|15000|15000|0|1', 'are everywhere');
 	$s->query($_) for 'BEGIN', 'CREATE TABLE mixed.prepared (id int PRIMARY KEY)';
 	is($s->state(q{PREPARE TRANSACTION 'ddl'}), '', 'prepared');
-	my $began = time;
-	is($c->session(2)->state('CREATE TABLE mixed.after (id int PRIMARY KEY)'), '', 'others go on');
-	in_time(time - $began, '<', 8, 'and do not wait for its end');
+	is($c->session(2, @patient)->state('CREATE TABLE mixed.after (id int PRIMARY KEY)'), '', 'others do not wait for its end');
 	is($c->session(3)->state(q{COMMIT PREPARED 'ddl'}), '', 'committed elsewhere');
 	$c->everywhere_is("SELECT count(*) FROM pg_class WHERE relname IN ('prepared', 'after')", '2', 'both are everywhere');
 }
@@ -261,9 +256,7 @@ SQL
 	$s->send('CREATE EXTENSION mtm_test_slow');
 	ok(poll_until(sub { !grep { $c->query($_, "SELECT count(*) $TRIAL AND wait_event = 'PgSleep'") ne '1' } 2, 3 }), 'a statement takes long elsewhere again');
 	$c->kill(1);
-	my $began = time;
-	is($c->session(2)->state('SELECT count(*) FROM one'), '', 'its node is killed: a reader elsewhere');
-	in_time(time - $began, '<', 20, 'waits until that is noticed, not for the statement');
+	is($c->session(2)->state('SELECT count(*) FROM one'), '', 'its node is killed: a reader elsewhere does not wait for the statement');
 	ok(poll_until(sub { $c->session(3)->state('CREATE TABLE without_one (id int PRIMARY KEY)') eq '' }), 'the others make a table');
 	$c->start(1);
 	ok($c->wait_online, 'the node is back');

@@ -1,6 +1,5 @@
-# Random DDL from all nodes while pgbench runs on all: no statement has to be
-# repeated for longer than 10 s, no client sees an error but 40001 and 40P01, and
-# the nodes are identical afterwards.
+# Random DDL from all nodes while pgbench runs on all: no statement starves,
+# no client sees an error but 40001 and 40P01, and the nodes are identical afterwards.
 #
 # MTM_TEST_SEED chooses the statements, and DDL_STATEMENTS how many.  The default is 60,
 # or 200 if MTM_TEST_SECONDS is at least 60.
@@ -16,7 +15,6 @@ use Test::More;
 use Time::HiRes qw(sleep time);
 
 my $statements = $ENV{DDL_STATEMENTS} // (load_seconds() >= 60 ? 200 : 60);
-my $starving_s = 10;
 srand $SEED;
 
 # a machine that stalls for a second must not look like a lost majority
@@ -41,17 +39,6 @@ sub finish
 	my $text = do { local $/; <$out> } // '';
 	close $out;
 	return ($? >> 8, $text);
-}
-
-# More tasks than CPUs: everything takes longer than it has to
-sub slowness
-{
-	open my $f, '<', '/proc/loadavg' or return 1;
-	my ($load) = split ' ', <$f>;
-	open $f, '<', '/proc/cpuinfo' or return 1;
-	my $cpus = grep /^processor/, <$f>;
-	my $slowness = $load / (2 * ($cpus || 1));
-	return $slowness > 1 ? $slowness : 1;
 }
 
 # A random statement of a node.  Tables t_NODE_I are its own; those of pgbench
@@ -145,8 +132,7 @@ for my $node ($c->nodes)
 	$longest = $took if ($took // 1e9) > $longest;
 	$retries += $again // 0;
 }
-my $allowed = $starving_s * slowness();
-in_time($longest, '<=', $allowed, 'no statement starved');
+record_speed($longest, '<=', 10, 'longest DDL under load with its retries, s');
 note(sprintf "%d statements, %d retries, longest %.1f s", 3 * int($statements / 3), $retries, $longest);
 
 for my $node ($c->nodes)

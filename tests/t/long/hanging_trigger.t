@@ -20,7 +20,7 @@ for my $kind ([ nodes => 3 ], [ referee => 1 ])
 	set_apply_cost($c, 3600, 2);
 	$c->query(1, 'INSERT INTO item VALUES (0)');
 	ok(poll_until(sub { $c->log(2) =~ /exceeded multimaster.trigger_timeout/ }), "@$kind: the trigger is canceled");
-	in_time($departures->(), '<=', 0, 'and its node has stayed online');
+	is($departures->(), 0, 'and its node has stayed online');
 	$c->everywhere_is('SELECT count(*) FROM item', 1, 'the row is stored');
 
 	if ($kind->[0] eq 'nodes')

@@ -3,8 +3,6 @@
 # shipped and applied.  Figures are printed.
 #
 #	MTM_LARGE_ROWS		rows of some 100 bytes (default 10 million)
-#	MTM_LARGE_STALL		longest pause of other commits, in seconds, that passes
-#						(default 30; a machine with little to do stays far below)
 use strict;
 use warnings;
 
@@ -17,7 +15,6 @@ use Test::More;
 use Time::HiRes qw(sleep time);
 
 my $rows = $ENV{MTM_LARGE_ROWS} // 10_000_000;
-my $stall_limit = $ENV{MTM_LARGE_STALL} // 30;
 my $memory_limit_mb = 256;
 
 my $c = MtmCluster->new(nodes => 3, set => [ 'shared_buffers=64MB', 'max_wal_size=2GB' ]);
@@ -109,7 +106,8 @@ for my $client (@clients)
 	waitpid $client->{pid}, 0;
 	note("node $client->{node}: $commits small commits, longest pause $longest s");
 	is($errors // '', '', "node $client->{node}: no error of a small transaction");
-	cmp_ok($longest, '<', $stall_limit, "node $client->{node}: small transactions go on");
+	cmp_ok($commits, '>', 0, "node $client->{node}: small transactions go on");
+	record_speed($longest, '<', 30, "longest commit on node $client->{node} beside $rows rows, s");
 }
 for my $node ($c->nodes)
 {

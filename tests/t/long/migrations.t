@@ -281,7 +281,9 @@ sub run_workload
 
 	my %commits;
 	$commits{ $_->{node} }++ for grep { $_->{error} eq '' && $_->{time} > $began->[0] } @transactions;
-	in_time(min(map { $commits{$_} // 0 } @NODES), '>', scalar @steps, "$mode: each node has more commits than there are steps");
+	my $fewest = min(map { $commits{$_} // 0 } @NODES);
+	cmp_ok($fewest, '>', 0, "$mode: each node has committed meanwhile");
+	record_speed($fewest / @steps, '>', 1, "$mode: commits per step on the slowest node");
 
 	$c->sync if $c;
 	my @acknowledged = acknowledged(@transactions);

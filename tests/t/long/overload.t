@@ -10,7 +10,6 @@ use lib "$FindBin::Bin/..";
 use List::Util qw(max min);
 use MtmCluster;
 use MtmOverload;
-use MtmVerdict qw(in_time);
 use Test::More;
 use Time::HiRes qw(sleep time);
 
@@ -48,7 +47,7 @@ for my $node (2, 3)
 {
 	ok(poll_until(sub { ($c->try($node, "INSERT INTO item VALUES ($node) ON CONFLICT (id) DO UPDATE SET body = ''"))[1] eq '' }),
 		"node $node commits");
-	in_time(time - $killed, '<', 3 * $MAX_LAG, sprintf('... %.1f s after the kill', time - $killed));
+	record_speed(time - $killed, '<', 3 * $MAX_LAG, "node $node commits after the overloaded writer is killed, s");
 }
 
 my $acknowledged = $stop->(may_fail => 1);

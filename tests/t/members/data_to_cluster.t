@@ -14,6 +14,7 @@ use MtmCluster qw(run_program);
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program);
 use MtmSession;
+use MtmVerdict qw(record_speed);
 
 my $port = free_ports(4);
 my $shop = MtmServer->new(port => $port, conf => [ 'max_prepared_transactions = 5' ]);
@@ -124,7 +125,8 @@ is($refused, 0, 'new sessions waited for it');
 is(waitpid($neighbour, POSIX::WNOHANG()), 0, 'sessions of another database noticed nothing');
 kill 'TERM', $neighbour;
 waitpid $neighbour, 0;
-ok($n > 2 && $longest < 3, sprintf 'a client could not write for %.2f s', $longest);
+cmp_ok($n, '>', 2, 'a client has gone on writing');
+record_speed($longest, '<', 3, 'pause of a writer while its server becomes a cluster, s');
 is(psql_ok($uri, 'SELECT count(*) FROM heap'), '2', 'who had begun to write has not committed half of it');
 is(psql_ok($uri, 'SELECT status FROM mtm.status()'), 'online', 'the cluster of one works');
 

@@ -10,7 +10,8 @@ use MtmCluster;
 use Test::More;
 use Time::HiRes qw(sleep time);
 
-my $c = MtmCluster->new;
+# A refusal that waited for this timeout would outlast the test
+my $c = MtmCluster->new(set => ['multimaster.read_timeout=1h']);
 $c->script(1, <<'SQL');
 CREATE TABLE shared (a int PRIMARY KEY);
 INSERT INTO shared SELECT generate_series(1, 10);
@@ -89,7 +90,7 @@ sub refused
 	my $start = time;
 	my $state = $session->state($sql);
 	is($state, '57P03', $name);
-	in_time(time - $start, '<', 5, "$name: at once");
+	record_speed(time - $start, '<', 5, "refusal on an isolated node: $name, s");
 	return;
 }
 refused($before, 'SELECT count(*) FROM shared', 'a read in an old session');

@@ -84,7 +84,7 @@ cmp_ok($c->query(1, 'SELECT mtm.applied_index()'), '>=', $token, 'applied_index(
 is($c->session(1)->query('SELECT mtm.last_commit() IS NULL OR mtm.last_commit() = 0'), 't', 'a new session has no token');
 my $start = time;
 is($s{2}->query("SELECT mtm.wait_for($token + 1000000, '300 ms')"), 'f', 'wait_for() a token that does not come: false');
-in_time(time - $start, '<', 3, 'and in time');
+record_speed(time - $start, '<', 3, 'wait_for() with a timeout of 0.3 s, s');
 for my $timeout ('400000 years', MtmCluster::postgres_version() >= 17 ? 'infinity' : ())
 {
 	like(($c->try(2, "SET statement_timeout = '200ms'; SELECT mtm.wait_for($token + 1000000, '$timeout')"))[1], qr/^57014/,
@@ -327,7 +327,7 @@ is(($c->try_anyway(1, 'SELECT mtm.my_node_id()'))[0], '1', 'my_node_id() answers
 $start = time;
 my (undef, $error) = $c->try(1, "INSERT INTO t VALUES (6000, 'one of three')");
 isnt($error, '', "without a majority nothing is committed: $error");
-in_time(time - $start, '<', 10, 'and the client is told in time');
+record_speed(time - $start, '<', 10, 'refusal of a commit without a majority, s');
 $c->start;
 ok($c->wait_online, 'all online again');
 $c->everywhere_is('SELECT count(*) FROM t WHERE id = 5000', '1', 'what two of three committed is everywhere');

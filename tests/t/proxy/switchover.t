@@ -162,7 +162,7 @@ my $subscriber = MtmSession->new($c->uri($node) . ' replication=database applica
 my $start = time;
 ($code, $text) = $c->mtm('switchover', '--from', $node, '--timeout', 4);
 is($code, 7, 'an open transaction: the switchover gives up at its timeout');
-in_time(time - $start, '<', 40, 'in bounded time');
+record_speed(time - $start, '<', 40, 'a switchover with a timeout of 4 s gives up, s');
 like($text, qr/idle in transaction/, 'and says what holds it');
 like($text, qr/cdc .* walsender/, 'replication connections are listed too');
 $subscriber->close;

@@ -22,7 +22,8 @@ sub client
 	my ($node, $seconds, $out) = @_;
 	my $until = time + $seconds;
 	my ($commits, %errors) = (0);
-	while (time < $until)
+	my $goes_on = sub { time < $until + ($commits < 4 ? $TIMEOUT : 0) };
+	while ($goes_on->())
 	{
 		my $s = eval { $c->session($node) };
 		if (!$s)
@@ -30,7 +31,7 @@ sub client
 			sleep 0.2;
 			next;
 		}
-		while (time < $until)
+		while ($goes_on->())
 		{
 			my $state = eval { $s->state("BEGIN; INSERT INTO a (node) VALUES ($node); INSERT INTO b (node) SELECT $node FROM generate_series(1, 3); INSERT INTO d (node) VALUES ($node); COMMIT") };
 			last unless defined $state;

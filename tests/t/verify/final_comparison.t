@@ -42,7 +42,7 @@ ends('a node may be down', '', 0, qr/only nodes 1 2 compared: node 3 is down/);
 
 $c->query(2, "SELECT heap_force_kill('t', ARRAY(SELECT ctid FROM t))");
 ends('a missing row fails, also with a node down', '', 1, qr/differs: public\.t \(id\)=\(7\)/);
-ends('and after a timeout', q{in_time(2, '<', 1, 'late')}, 1, qr/differs/);
+ends('and after a timeout', q{eval { timed_out('late') }}, 1, qr/differs/);
 ok(!-e $timeouts, 'which does not make the test flaky');
 ends('a test can opt out', q{MtmCompare::skip_comparison($dir, 'planted')}, 0, qr/^ok 2 # skip nodes not compared: planted/m);
 
