@@ -61,7 +61,9 @@ check: TESTS = check
 check-full: TESTS = check full
 check-release: TESTS = release
 soak: TESTS = soak $(if $(MINUTES),--minutes $(MINUTES))
-differential together: TESTS = $@/main.py -- $(if $(SEEDS),--seeds $(SEEDS)) $(ARGUMENTS)
+differential together: TESTS = --seed $(SEED) $@/main.py -- $(if $(SEEDS),--seeds $(SEEDS)) $(ARGUMENTS)
+differential: SEED ?= 1
+together: SEED ?= $(shell date +%s)
 
 # The runner needs Python, which is among these packages.
 check check-full check-release soak differential together:

@@ -117,11 +117,7 @@ grow:
 verify:
 	./verify.pl $(VERIFY)
 
-# For ../release.sh: none, because a benchmark cannot pass or fail
-release-steps:
-	@true
-
 clean:
 	rm -f slow_waits.so
 
-.PHONY: release-steps clean bench disk slow hot_rows databases relay trips workloads pgbench figures size catchup large backlog away grow verify
+.PHONY: clean bench disk slow hot_rows databases relay trips workloads pgbench figures size catchup large backlog away grow verify

@@ -179,6 +179,8 @@ class Cluster:
         mtm("sandbox", "create", self.sandbox, "--quiet", "--nodes", len(self.nodes), "--port", self.port,
             "--timeout", PATIENCE, *(f"--set={setting}" for setting in COMMON_SETTINGS), *options,
             *(("--database", HOME) if self.is_standard else ()))
+        if os.environ.get("MTM_TEST_AGED"):
+            run_program(Path(__file__).resolve().parent.parent / "tools/age-log", self.sandbox)
         if self.is_standard:
             with closing(self.nodes[1].in_database(HOME).admin) as home:
                 home.execute("CREATE DATABASE mydb")

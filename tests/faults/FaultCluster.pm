@@ -46,7 +46,6 @@ sub new
 	chown((getpwnam 'postgres')[ 2, 3 ], $dir);
 	$self->{uris} = [ map { "host=$dir/s$_ port=$PORT dbname=mydb user=postgres" } $self->nodes ];
 	$self->_make_node($_, @{ $options{set} // [] }) for $self->nodes;
-	system('rm', '-rf', "$dir/template");
 	$self->_start_proxy if $self->{proxy};
 	$self->start_server($self->nodes);
 	run_as_server('psql', '-Xq', '-d', $self->_maintenance_uri($_), '-c', "CREATE DATABASE $self->{home}") for $self->nodes;
@@ -54,6 +53,14 @@ sub new
 	$self->home->query(1, sprintf q{SELECT mtm.init_cluster('%s', ARRAY[%s], '%s')}, $self->peer_conninfo(1),
 		join(', ', map { "'" . $self->peer_conninfo($_) . "'" } 2 .. $nodes), $self->{mode});
 	$self->home->wait_online or timed_out('the cluster was not online after its creation');
+	if ($ENV{MTM_TEST_AGED} && $self->{mode} ne 'eventual')
+	{
+		$self->home->sync;
+		$self->stop_server($_) for $self->nodes;
+		MtmCluster::_age_log(map { $self->data_directory($_) } $self->nodes);
+		$self->start_server($self->nodes);
+		$self->home->wait_online or timed_out('the aged cluster was not online');
+	}
 	if ($standard)
 	{
 		# What "mtm sandbox create --standard" does, which cannot put servers into namespaces
@@ -83,14 +90,9 @@ sub _make_node
 	my $data = $self->data_directory($node);
 	my $as_owner = sub { run_as_server(@_) };
 
-	# initdb takes long: once, and copies of it
 	$as_owner->('mkdir', "$self->{dir}/s$node");
-	if (!-e "$self->{dir}/template")
-	{
-		$as_owner->(programs_for_initdb($self->{dir}) . '/initdb', '-N', '-A', 'trust', '-U', 'postgres', '-E', 'UTF8', '--locale=C.UTF-8',
-			'--no-instructions', '-D', "$self->{dir}/template");
-	}
-	$as_owner->('cp', '-a', "$self->{dir}/template", $data);
+	$as_owner->(programs_for_initdb($self->{dir}) . '/initdb', '-N', '-A', 'trust', '-U', 'postgres', '-E', 'UTF8', '--locale=C.UTF-8',
+		'--no-instructions', '-D', $data);
 	open my $f, '>>', "$data/postgresql.conf" or die $!;
 	print $f "$_\n" for "listen_addresses = '*'", "port = $PORT", "unix_socket_directories = '$self->{dir}/s$node'",
 		"cluster_name = 'node$node'", "shared_preload_libraries = 'multimaster'", 'wal_level = replica',

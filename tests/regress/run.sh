@@ -36,11 +36,13 @@ case ${MTM_TEST_CLUSTER:-standard} in
 	*) echo "MTM_TEST_CLUSTER must be standard or relaxed" >&2; exit 1 ;;
 esac
 port=$(free_port "${MTM_TEST_PORT:-7800}" 6)
+programs=$(perl -I"$here/../t" -MMtmServer=programs_for_initdb -e 'print programs_for_initdb(shift)' "$dir")
 "$mtm" sandbox create "$dir/c" --quiet --port "$port" "${kind[@]}" \
 	--set lc_messages=C --set multimaster.writeset_mem=1MB \
 	--set multimaster.debug_parallel_apply="${MTM_TEST_PARALLEL:-off}" \
 	--set multimaster.debug_delegation="${MTM_TEST_DELEGATION:-off}" \
-	--set max_locks_per_transaction=128 ${PGBIN:+--pgbin "$PGBIN"}
+	--set max_locks_per_transaction=128 --pgbin "$programs"
+[ -z "${MTM_TEST_AGED:-}" ] || "$here/../tools/age-log" "$dir/c"
 [ "${kind[0]}" != --standard ] || psql -Xq -d "$("$mtm" sandbox uri "$dir/c" 1)" -c 'CREATE DATABASE regression'
 mapfile -t uris < <("$mtm" sandbox uri "$dir/c" | sed 's/dbname=home/dbname=regression/')
 export NODE1=${uris[0]} NODE2=${uris[1]} NODE3=${uris[2]}
@@ -76,6 +78,9 @@ if [ "${1:-}" = --twins ]; then
 fi
 
 cd "$here"
+for file in sql/*.sql; do
+	grep -qE "^$(basename "$file" .sql)( |$)" schedule || { echo "$file is missing from the schedule" >&2; exit 1; }
+done
 tests=("$@")
 if [ ${#tests[@]} = 0 ]; then
 	while read -r name requirement _; do

@@ -74,7 +74,9 @@ class Record:
         self.file = directory / "results"
         directory.parent.mkdir(parents=True, exist_ok=True)
         self.lock = open(directory.with_suffix(".lock"), "w")
-        self.lines = [json.loads(line) for line in self.file.read_text().splitlines()] if self.file.exists() else []
+
+    def lines(self) -> list[dict]:
+        return [json.loads(line) for line in self.file.read_text().splitlines()] if self.file.exists() else []
 
     def take(self, keep: bool) -> None:
         try:
@@ -167,7 +169,7 @@ def main() -> int:
 
     # The soak goes on with the round that it has begun, past failures too.  Each round has a fresh seed.
     soak = named == ["soak"]
-    earlier = record.lines if options.resume or soak else []
+    earlier = record.lines() if options.resume or soak else []
     seed = next(seed for seed in (options.seed, earlier[-1]["seed"] if earlier else None, DEFAULT_SEED) if seed is not None)
     done = {line["test"] for line in earlier if line["seed"] == seed and (soak or line["verdict"] == "passed")}
     planned = find_jobs(options, passes, entries, seed)
@@ -190,6 +192,6 @@ def main() -> int:
     except KeyboardInterrupt:
         return 130
     if options.record:
-        manifest.record({result.job.entry: result.seconds for result in results
-                         if result.verdict == "passed" and result.job.entry in entries})
+        seconds = {line["test"]: line["seconds"] for line in record.lines() if line["verdict"] == "passed"}
+        manifest.record({job.entry: seconds[job.name] for job in reversed(planned) if job.name in seconds and job.entry in entries})
     return 1 if summarize(results, len(planned) - len(results), time.monotonic() - started, seed) else 0

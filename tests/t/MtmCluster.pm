@@ -33,6 +33,7 @@
 # MTM_TEST_PARALLEL (a value of multimaster.debug_parallel_apply),
 # MTM_TEST_DELEGATION (turns multimaster.debug_delegation on),
 # MTM_TEST_AWAY (down or paused: a further node misses the whole test; see ../README.md),
+# MTM_TEST_AGED (counters close to their wrap; see ../README.md),
 # MTM_TEST_PSQL (start psql for every query; see MtmPsql.pm).
 package MtmCluster;
 
@@ -80,7 +81,7 @@ sub load_seconds
 }
 
 # The same for a load that shows nothing new with time, but may find what is rare: half of
-# that, and the whole in "make long"
+# that, and the whole in the soak
 sub search_seconds
 {
 	my ($factor) = @_;
@@ -137,6 +138,15 @@ sub _mtm
 	return $text;
 }
 
+sub _age_log
+{
+	my (@directories) = @_;
+	return unless $ENV{MTM_TEST_AGED};
+	my ($code, $text) = run_program("$tools/age-log", @directories);
+	die "age-log: $text" if $code != 0;
+	return;
+}
+
 # Is the cluster that new() makes of these options a standard one?
 sub _wants_standard
 {
@@ -185,6 +195,7 @@ sub new
 			map { ('--set', $_) } @{ $options{set} // [] });
 		$self->set_programs($pgbin);
 	}
+	_age_log($self->{dir});
 	$self->{uris} = [ split /\n/, _mtm('sandbox', 'uri', $self->{dir}) ];
 	if ($home ne 'mydb')
 	{

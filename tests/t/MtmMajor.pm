@@ -12,7 +12,7 @@ use MtmCommand;
 
 our @EXPORT = qw($new_pgbin $new_version upgrade_words upgrade_ok cluster_ok version_of);
 
-our $new_pgbin = $ENV{MTM_TEST_NEW_PGBIN} or die "MTM_TEST_NEW_PGBIN is not set; run \"make -C tests/t major\"\n";
+our $new_pgbin = $ENV{MTM_TEST_NEW_PGBIN} or die "MTM_TEST_NEW_PGBIN is not set; use tests/run\n";
 our ($new_version) = `$new_pgbin/postgres --version` =~ /(\d+)/;
 
 sub upgrade_words

@@ -22,6 +22,7 @@ use MtmVerdict ();
 our @EXPORT_OK = qw(free_ports short_tempdir run_as_server as_server_user pg_program programs_for_initdb lock_extension_directory);
 
 my %alive;
+my $created = 0;
 
 # A signal would leave the servers running: END blocks remove them
 my $program = $$;
@@ -67,7 +68,7 @@ sub free_ports
 }
 
 # Short, because a Unix socket's path is limited to 107 bytes; in the directory
-# that tests/run-all.sh chose, if it did
+# that tests/run chose, if it did
 sub short_tempdir
 {
 	my $dir = tempdir('mtm.XXXXXX', DIR => $ENV{MTM_TEST_DIR} // '/tmp', CLEANUP => 1);
@@ -87,12 +88,13 @@ sub pg_program
 }
 
 # A directory with the programs of PostgreSQL that make and start a server.  Where
-# tests/run-all.sh has prepared that, its initdb only copies (see ../tools/initdb).
+# tests/run has prepared that, its initdb only copies (see ../tools/initdb).
 # $dir: of the test, for what it takes.
 sub programs_for_initdb
 {
 	my ($dir) = @_;
 	my $bin = dirname(pg_program('postgres'));
+	die "aged servers need MTM_TEST_INITDB: use tests/run --cluster aged\n" if $ENV{MTM_TEST_AGED} && !$ENV{MTM_TEST_INITDB};
 	return $bin if !$ENV{MTM_TEST_INITDB};
 	if (!-e "$dir/bin")
 	{
@@ -147,6 +149,8 @@ sub new
 		port => $options{port} // free_ports(1), owner => $$ }, $class;
 
 	chown((getpwnam 'postgres')[ 2, 3 ], $dir) if $> == 0;
+	# Each server gets other counters
+	local $ENV{MTM_TEST_AGED} = $ENV{MTM_TEST_AGED} && ++$created;
 	run_as_server(programs_for_initdb($dir) . '/initdb', '-N', '-A', 'trust', '-U', 'postgres', '-E', 'UTF8', '--locale=C',
 		'-D', $self->{data});
 	$self->append_conf("port = $self->{port}", "listen_addresses = '127.0.0.1'",

@@ -1,11 +1,14 @@
 """Sets up all servers of a run with the commands of the manual, and lists the ways to reach the database."""
 
+import os
 import shutil
+import time
 from dataclasses import dataclass
+from pathlib import Path
 
 import network
 import proxies
-from commands import mtm
+from commands import mtm, run
 from options import REFEREE, STOCK, Options
 from servers import PORT, Server
 
@@ -89,12 +92,29 @@ class Deployment:
         if self.is_cluster:
             mtm("cluster", "create", *(f"node{node.machine}={node.conninfo(HOME)}" for node in self.nodes),
                 *(("--referee", self.referee.conninfo("postgres")) if self.referee else ()), "--standard", "--yes")
+            if os.environ.get("MTM_TEST_AGED"):
+                self._age_log()
             self.proxies.start(first.conninfo(HOME))
         else:
             first.query("postgres", f"CREATE DATABASE {HOME}")
         first.query(HOME, "CREATE ROLE app LOGIN CREATEDB")
         first.query(HOME, f"CREATE DATABASE {SHOP} OWNER app")
         self.publisher.query("postgres", f"CREATE DATABASE {SHOP}")
+
+    def _age_log(self) -> None:
+        index = max(node.value(HOME, "SELECT mtm.applied_index()") for node in self.nodes)
+        for node in self.nodes:
+            node.query(HOME, f"SELECT mtm.wait_for({index})")
+        for member in self.members:
+            member.stop()
+        run(Path(__file__).resolve().parent.parent / "tools/age-log", *(member.data for member in self.members))
+        for member in self.members:
+            member.start()
+        deadline = time.monotonic() + self.options.patience
+        while any(node.value(HOME, "SELECT status FROM mtm.status()") != "online" for node in self.nodes):
+            if time.monotonic() > deadline:
+                raise TimeoutError("the aged cluster is not online")
+            time.sleep(0.1)
 
     def peer_of(self, member: Server) -> Server:
         """Another node than this member."""

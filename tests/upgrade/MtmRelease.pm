@@ -143,7 +143,7 @@ sub released
 	return map { $class->of($_->[0]) } _commits();
 }
 
-# For slow tests, which leave the releases in between to "make long"
+# For slow tests, which leave the releases in between to the soak
 sub released_for_slow_test
 {
 	my ($class) = @_;

@@ -1,5 +1,5 @@
 # COPY of many rows in one transaction reaches all nodes, and no process of any
-# server needs much memory for that.  "make long" has a million rows.
+# server needs much memory for that.  The soak has a million rows.
 
 use strict;
 use warnings;

@@ -2,7 +2,7 @@
 # would be for ever.  What one node allows next to it, all others have to.
 #
 # Pairs of statements: the first is prepared, the second then commits or waits on the same node or
-# another one.  "make long" tries all pairs.
+# another one.  The soak tries all pairs.
 use strict;
 use warnings;
 
