@@ -93,6 +93,7 @@ pgbench: relay
 	./bench.pl $(COMPARE) $(BENCH)
 
 figures:
+	$(MAKE) -C ../tools all >&2
 	$(MAKE) -C ../faults all >&2
 	./figures.pl $(FIGURES)
 

@@ -269,8 +269,8 @@ close $f;
 
 sub start_pgbench
 {
-	my ($node) = @_;
-	my @command = (pg_program('pgbench'), '-n', '-f', $script, '-c', 4, '-j', 1, '-T', 2 * $TIMEOUT,
+	my ($node, $seconds) = @_;
+	my @command = ('timeout', $seconds + $TIMEOUT, pg_program('pgbench'), '-n', '-f', $script, '-c', 4, '-j', 1, '-T', $seconds,
 		'--max-tries=0', '--failures-detailed', $c->uri($node));
 	my $pid = open(my $out, '-|') // die "fork: $!";
 	if ($pid == 0)
@@ -278,29 +278,31 @@ sub start_pgbench
 		open STDERR, '>&', \*STDOUT;
 		exec @command or exit 127;
 	}
-	return [ $pid, $out ];
+	return $out;
 }
 
-my @running = map { start_pgbench($_) } 1 .. 3;
-sleep 2;
-$c->wait_for_commits(15);
-$c->kill(3);
-sleep 1;
-$c->start(3);
-sleep 2;
-kill 'ALRM', map { $_->[0] } @running;	# as when their time is over
+# A client ends at its first error, so one round may commit little
 my $done = 0;
-for my $node (1 .. 3)
-{
-	my $out = $running[ $node - 1 ][1];
-	my $output = do { local $/; <$out> } // '';
-	close $out;
-	my ($n) = $output =~ /transactions actually processed: (\d+)/;
-	$done += $n // 0;
-	# sessions of one node that meet in a page or a number are told so, as on one server
-	unlike($output, qr/ERROR:(?!.*(could not serialize|tuple concurrently|duplicate key|does not exist|deadlock))/, "node $node: no other errors") if $node != 3;
-}
-cmp_ok($done, '>', 20, "$done transactions");
+my $enough = poll_until(sub {
+	$c->wait_online;
+	my @running = map { start_pgbench($_, 6) } 1 .. 3;
+	sleep 2;
+	$c->kill(3);
+	sleep 1;
+	$c->start(3);
+	for my $node (1 .. 3)
+	{
+		my $out = $running[ $node - 1 ];
+		my $output = do { local $/; <$out> } // '';
+		close $out;
+		my ($n) = $output =~ /transactions actually processed: (\d+)/;
+		$done += $n // 0;
+		# sessions of one node that meet in a page or a number are told so, as on one server
+		unlike($output, qr/ERROR:(?!.*(could not serialize|tuple concurrently|duplicate key|does not exist|deadlock))/, "node $node: no other errors") if $node != 3;
+	}
+	return $done > 20;
+});
+ok($enough, "$done transactions");
 ok($c->wait_online, 'all online after a crash');
 $c->is_identical('after load and a crash');
 nothing_is_left('no page without its object: load');
