@@ -1,6 +1,7 @@
 """What the applications connect to: a stock server, or one route into a strict cluster."""
 
 import os
+import random
 import re
 import shutil
 import signal
@@ -14,6 +15,7 @@ from pathlib import Path
 import psycopg2
 
 PATIENCE = int(os.environ.get("MTM_TEST_TIMEOUT") or 180)
+TOOLS = Path(__file__).resolve().parent.parent / "tools"
 FIRST_PORT = int(os.environ["MTM_TEST_PORT"])
 CONSISTENCY = os.environ.get("CONSISTENCY") or "standard"
 NODES = (1, 2, 3)
@@ -46,6 +48,10 @@ def query(port, sql, database="mydb"):
         return [row[0] for row in cursor] if cursor.description else []
 
 
+def report_waits():
+    subprocess.run([TOOLS / "report-waits", *Target.directories], check=False)
+
+
 def retry(action):
     deadline = time.monotonic() + PATIENCE
     while True:
@@ -53,6 +59,7 @@ def retry(action):
             return action()
         except (psycopg2.Error, RuntimeError):
             if time.monotonic() > deadline:
+                report_waits()
                 raise
             time.sleep(0.2)
 
@@ -60,12 +67,14 @@ def retry(action):
 class Target:
     spreads = False
     settings = SETTINGS
+    directories = []
 
     def __init__(self, name):
         self.name = name
         self.port = FIRST_PORT + ROUTES.get(name, 0)
         self.directory = Path(tempfile.mkdtemp(prefix="mtm-apps.", dir=os.environ.get("MTM_TEST_DIR")))
         self.data = self.directory / "data"
+        Target.directories.append(self.directory)
         if os.geteuid() == 0:
             shutil.chown(self.directory, "postgres")
 
@@ -120,6 +129,7 @@ class Cluster(Target):
         mtm("sandbox", "create", self.data, *kind, "--proxy", "--port", FIRST_PORT, "--timeout", PATIENCE,
             *(f"--set={setting}" for setting in self.settings + ["multimaster.heartbeat_recv_timeout=10s"]),
             *(["--balance=connection"] if self.name == "spread" else []))
+        self._prepare()
         # The OID counters of nodes that have been in use differ.
         for node in NODES:
             query(FIRST_PORT + node - 1, "CREATE TEMP TABLE skew (t text); DROP TABLE skew;" * (3 * node))
@@ -147,6 +157,13 @@ class Cluster(Target):
 
     def _wait_for_proxies(self):
         retry(lambda: mtm("proxy", "check", "--sandbox", self.data))
+
+    def _prepare(self):
+        """Does what the runner asks of every new cluster."""
+        if os.environ.get("MTM_TEST_AGED"):
+            run(TOOLS / "age-log", self.data)
+        leader = random.Random(os.environ.get("MTM_TEST_SEED")).choice(NODES)
+        retry(lambda: self._set_leader(leader))
 
     def _set_leader(self, node):
         leader, = self.admin("SELECT leader_id FROM mtm.status()")

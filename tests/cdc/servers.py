@@ -33,6 +33,7 @@ def wait_for(what, condition, meanwhile=lambda: None, seconds=PATIENCE):
         except psycopg2.Error as error:
             cause = f": {error}"
         if time.monotonic() > deadline:
+            targets.report_waits()
             raise Failure(f"waited {seconds} s for {what}{cause}")
         time.sleep(0.25)
 
@@ -98,6 +99,7 @@ class Cluster(targets.Cluster):
             kind = ["--consistency=strict", "--all-databases", "--set=multimaster.failover_slots=on"]
         mtm("sandbox", "create", self.data, *kind, "--proxy", "--port", FIRST_PORT, "--timeout", PATIENCE,
             *("--set=" + setting.replace("'", "") for setting in self.settings))
+        self._prepare()
         self._wait_for_proxies()
         query(self.port, f"CREATE DATABASE {DATABASE}", "mydb")
         # Nodes that have been in use differ in their OIDs, transaction IDs and WAL locations.  The first to fail is ahead.

@@ -54,6 +54,10 @@ LEFTOVERS = """
         WHERE setrole = 0 AND datname = 'mydb' AND item !~ '^multimaster[.]'
     ORDER BY 1"""
 
+TOOLS = Path(__file__).resolve().parent.parent / "tools"
+# Of all servers that this process has made
+directories = []
+
 
 def default_kind():
     """The kind of synchronous cluster to test: "standard" or "relaxed".  Earlier releases run the second."""
@@ -89,6 +93,7 @@ def wait_until(kind, obstacle):
     pause = 0.002
     while detail := obstacle():
         if time.monotonic() > deadline:
+            subprocess.run([TOOLS / "report-waits", *directories], check=False)
             raise Failure(kind, detail)
         time.sleep(pause)
         pause = min(2 * pause, 0.2)
@@ -96,6 +101,7 @@ def wait_until(kind, obstacle):
 
 def make_directory():
     directory = Path(tempfile.mkdtemp(prefix="mtm-differential.", dir=os.environ.get("MTM_TEST_DIR")))
+    directories.append(directory)
     if os.geteuid() == 0:
         shutil.chown(directory, "postgres")
     return directory
@@ -180,7 +186,7 @@ class Cluster:
             "--timeout", PATIENCE, *(f"--set={setting}" for setting in COMMON_SETTINGS), *options,
             *(("--database", HOME) if self.is_standard else ()))
         if os.environ.get("MTM_TEST_AGED"):
-            run_program(Path(__file__).resolve().parent.parent / "tools/age-log", self.sandbox)
+            run_program(TOOLS / "age-log", self.sandbox)
         if self.is_standard:
             with closing(self.nodes[1].in_database(HOME).admin) as home:
                 home.execute("CREATE DATABASE mydb")

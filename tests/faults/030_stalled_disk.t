@@ -25,9 +25,7 @@ use POSIX ();
 use Time::HiRes qw(sleep time);
 
 use constant STALL_MS => 4000;
-
-# Whoever commits without a pause and waits for that disk waits for a whole sync, sooner or later
-use constant WAITED_MS => STALL_MS * 0.85;
+use constant UNTIL_RELEASED => -1;
 
 my $c = FaultCluster->new(nodes => 3, set => ['multimaster.max_online_lag=1min']);
 $c->query(1, 'CREATE TABLE t (i int PRIMARY KEY)');
@@ -69,21 +67,19 @@ sub not_leader { my ($leader) = @_; return grep { $_ != $leader } $c->nodes; }
 my $leader = $c->leader;
 my ($slow, $other) = not_leader($leader);
 my ($term, $away) = $c->disturbances;
-$c->disk($slow, sync_ms => STALL_MS);
+$c->disk($slow, sync_ms => UNTIL_RELEASED);
 my ($longest, $errors) = commit_on(3 * STALL_MS / 1000, $leader, $other);
 $c->disk($slow, sync_ms => 0);
-is($errors, '', 'the disk of a follower stalls: no error on the others');
-record_speed($longest, '<', WAITED_MS, "longest commit while a follower's disk stalls, ms");
+is($errors, '', 'the disk of a follower stalls: the others commit meanwhile');
 is_deeply([ $c->disturbances ], [ $term, $away ], 'no election, and no node leaves the state "online"');
 is((commit_ms($slow))[1], '', 'that node commits');
 
 # --- the leader's ---------------------------------------------------------
 
 # Its followers commit without it, and it hands over to one of them
-$c->disk($leader, sync_ms => STALL_MS);
+$c->disk($leader, sync_ms => UNTIL_RELEASED);
 ($longest, $errors) = commit_on(STALL_MS * 0.8 / 1000, not_leader($leader));
-is($errors, '', 'the disk of the leader stalls: no error on the others');
-record_speed($longest, '<', WAITED_MS, "longest commit while the leader's disk stalls, ms");
+is($errors, '', 'the disk of the leader stalls: the others commit meanwhile');
 ok(poll_until(sub { ($c->leader // $leader) != $leader }), 'the leadership is handed over');
 my ($new_term, $new_away) = $c->disturbances;
 is($new_away, $away, 'no node leaves the state "online"');
@@ -91,7 +87,6 @@ is($new_term, $term + 1, 'in one election');
 like($c->log($leader), qr/handing the leadership over to node \d: the disk of this node has not finished a sync/,
 	'the log says why');
 $c->disk($leader, sync_ms => 0);
-sleep STALL_MS / 1000;
 is((commit_ms($leader))[1], '', 'that node commits');
 
 # --- all of them ----------------------------------------------------------

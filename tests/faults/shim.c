@@ -31,7 +31,7 @@ struct faults
 {
 	volatile int32_t sync_errno;	/* fsync, fdatasync fail with it */
 	volatile int32_t write_errno;	/* so do write, pwrite, pwritev, opening to create */
-	volatile int32_t sync_ms;		/* fsync, fdatasync take so much longer */
+	volatile int32_t sync_ms;		/* fsync, fdatasync take so much longer; -1: until this changes */
 	volatile int32_t all_files;		/* not only those of the log */
 	volatile int64_t clock_us;		/* added to the wall clock */
 	volatile int32_t lookup_ms;		/* looking up a host name takes so much longer */
@@ -102,6 +102,8 @@ sync_fault(int fd)
 		return 0;
 	if (ms > 0)
 		sleep_ms(ms);
+	while (faults->sync_ms < 0)
+		sleep_ms(10);
 	errno = error;
 	return error;
 }

@@ -1,8 +1,10 @@
 """Sets up all servers of a run with the commands of the manual, and lists the ways to reach the database."""
 
 import os
+import random
 import shutil
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -94,6 +96,7 @@ class Deployment:
                 *(("--referee", self.referee.conninfo("postgres")) if self.referee else ()), "--standard", "--yes")
             if os.environ.get("MTM_TEST_AGED"):
                 self._age_log()
+            self._set_leader(random.Random(self.options.seed).choice(self.nodes))
             self.proxies.start(first.conninfo(HOME))
         else:
             first.query("postgres", f"CREATE DATABASE {HOME}")
@@ -110,10 +113,21 @@ class Deployment:
         run(Path(__file__).resolve().parent.parent / "tools/age-log", *(member.data for member in self.members))
         for member in self.members:
             member.start()
+        self._wait("the aged cluster is not online",
+                   lambda: all(node.value(HOME, "SELECT status FROM mtm.status()") == "online" for node in self.nodes))
+
+    def _set_leader(self, leader: Server) -> None:
+        def follows(node: Server) -> bool:
+            node.query(HOME, f"SELECT mtm.set_leader({leader.machine}) FROM mtm.status() WHERE leader_id = my_node_id")
+            return node.value(HOME, "SELECT leader_id FROM mtm.status()") == leader.machine
+
+        self._wait(f"{leader.name} does not become the leader", lambda: all([follows(node) for node in self.nodes]))
+
+    def _wait(self, failure: str, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + self.options.patience
-        while any(node.value(HOME, "SELECT status FROM mtm.status()") != "online" for node in self.nodes):
+        while not condition():
             if time.monotonic() > deadline:
-                raise TimeoutError("the aged cluster is not online")
+                raise TimeoutError(failure)
             time.sleep(0.1)
 
     def peer_of(self, member: Server) -> Server:
