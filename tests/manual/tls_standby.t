@@ -144,12 +144,13 @@ my $stranger = MtmServer->new;
 
 # An expired certificate: the open connection lasts, the next one would not
 is(system("openssl req -new -key $pki/db1.key -subj /CN=db1 -out $dir/db1.csr && openssl x509 -req -in $dir/db1.csr"
-		. " -days -1 -CA $pki/ca.crt -CAkey $pki/ca.key -set_serial 77 -out $dir/expired.crt 2>/dev/null"),
-	0, 'a certificate that ended yesterday');
+		. " -days 0 -CA $pki/ca.crt -CAkey $pki/ca.key -set_serial 77 -out $dir/expired.crt 2>/dev/null"),
+	0, 'a certificate that ends now');
 open my $crt, '>', "$primary->{data}/server.crt" or die $!;
 print $crt slurp("$dir/expired.crt");
 close $crt;
 psql_ok($local, 'SELECT pg_reload_conf()');
+sleep 1;	# it has expired in this second
 ok(poll_until(sub { my ($c) = psql("$from sslmode=verify-full sslrootcert=$pki/ca.crt", 'SELECT 1'); $c != 0 }), 'it is in use');
 mtm_is('an expired certificate', 3, qr/certificate \(CN=db1\) expired on \d{4}-\d\d-\d\d/, 'standby', 'verify', '--dir', $standby);
 $said = mtm_ok('rotated', 'cert', 'rotate', $pki, 'db1', '--install', $primary->{data});

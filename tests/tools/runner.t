@@ -63,7 +63,7 @@ my %flaky = (
 	alarm => [q{kill 'ALRM', $$; sleep 60}]);
 my %failing = (
 	diverged => [q{is(1, 2, 'all nodes identical')}],
-	row_never_arrives => [q{BEGIN { $ENV{MTM_TEST_TIMEOUT} = 1 } ok(poll_until(sub { 0 }))}],
+	row_never_arrives => [q{ok(poll_until(sub { 0 }, 0))}],
 	died => [q{die 'unexpected'}],
 	always_times_out => [ (q{timed_out('slow')}) x 2 ],
 	wrong_then_timeout => [q{fail('lost'); timed_out('slow')}],
