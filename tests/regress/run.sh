@@ -35,7 +35,7 @@ case ${MTM_TEST_CLUSTER:-standard} in
 	relaxed) kind=(--database regression) ;;
 	*) echo "MTM_TEST_CLUSTER must be standard or relaxed" >&2; exit 1 ;;
 esac
-port=$(free_port "${MTM_TEST_PORT:-7800}" 6)
+free_port "${MTM_TEST_PORT:-7800}" 6
 programs=$(perl -I"$here/../t" -MMtmServer=programs_for_initdb -e 'print programs_for_initdb(shift)' "$dir")
 "$mtm" sandbox create "$dir/c" --quiet --port "$port" "${kind[@]}" \
 	--set lc_messages=C --set multimaster.writeset_mem=1MB \
