@@ -13,7 +13,7 @@ suite=$("$here/fetch.sh")/src/test/regress
 # The servers load the suite's C functions from here.
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-gcc -w -shared -fPIC -I"$(pg_config --includedir-server)" -o "$dir/regress.so" "$suite/regress.c"
+gcc -w -shared -fPIC -I"$(pg_config --includedir-server)" -I"$(pg_config --includedir)" -o "$dir/regress.so" "$suite/regress.c"
 cp "$(pg_config --pkglibdir)"/{autoinc,refint}.so "$dir"
 chmod -R a+rX "$dir"
 

@@ -15,6 +15,7 @@
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
+# shellcheck source=../free_port.sh
 . "$here/../free_port.sh"
 build=$here/../../build/pgregress
 mtm=${MTM:-$here/../../cli/mtm}
@@ -24,8 +25,8 @@ build=$(cd "$build" && pwd)
 dir=$(mktemp -d "${MTM_TEST_DIR:-/tmp}/mtm.XXXXXX")
 chmod 755 "$dir"
 export LC_ALL=C
-# seconds that a step may wait
-export PGISOLATIONTIMEOUT=30
+# A step may wait for 30 s, in older and in newer testers.
+export PGISOLATIONTIMEOUT=30 PG_TEST_TIMEOUT_DEFAULT=15
 
 variant=${1:-spread}
 # the tester would not notice that DDL waits for another node; "waits" covers that
@@ -40,15 +41,20 @@ fi
 
 finish()
 {
-	[ -e "$dir/c" ] && "$mtm" sandbox destroy "$dir/c" >"$dir/destroy.log" 2>&1
+	local status=$?
+
+	"$here/../tools/check-logs" "$dir" || status=1
+	[ ! -e "$dir/c" ] || "$mtm" sandbox destroy "$dir/c" >"$dir/destroy.log" 2>&1 || cat "$dir/destroy.log"
 	rm -rf "$dir"
+	exit "$status"
 }
 trap finish EXIT
+trap 'exit 1' INT TERM HUP
 
 suite=$("$here/fetch.sh")/src/test/isolation
 gcc -O2 -Wall -shared -fPIC -I"$(pg_config --includedir)" -o "$dir/spread.so" "$here/spread.c" -ldl
 
-port=$(free_port "${MTM_TEST_PORT:-7960}" 3)
+free_port "${MTM_TEST_PORT:-7960}" 3
 # without fences around rows, as in ../isolation/run.pl
 "$mtm" sandbox create "$dir/c" --quiet --port "$port" --database isolation_regression \
 	--set fsync=off --set lc_messages=C --set timezone=PST8PDT --set multimaster.commit_wait=all \
@@ -60,13 +66,13 @@ export SPREAD_NODES
 
 # shellcheck disable=SC2206
 tests=(${TESTS:-$(sed 's/#.*//' "$here/$variant.schedule")})
-rm -rf "$build/spread"
-mkdir -p "$build/spread"
+rm -rf "${build:?}/$variant"
+mkdir -p "$build/$variant"
 # as pg_isolation_regress sets them
 export PGTZ=PST8PDT PGDATESTYLE='Postgres, MDY' PGOPTIONS='-c intervalstyle=postgres_verbose'
 failed=0
 for name in "${tests[@]}"; do
-	out=$build/spread/$name.out
+	out=$build/$variant/$name.out
 	if [ "$variant" = serializable ]; then
 		"$here/serial_order.pl" "$testdir/isolationtester" "$dir/spread.so" "$suite/specs/$name.spec" \
 			"${uris[0]/isolation_regression/postgres}" "$out" || failed=$((failed + 1))
@@ -77,11 +83,11 @@ for name in "${tests[@]}"; do
 		echo "the tester ended with $?" >>"$out"
 	"$here/spread.pl" "$suite" "$name" "$out" "$here/known_differences.isolation-$variant" || failed=$((failed + 1))
 done
-echo "$failed of ${#tests[@]} specs failed"
+echo "# $failed of ${#tests[@]} specs failed"
 
 for n in 1 2 3; do
 	status=$(psql -XAtq -d "${uris[$((n - 1))]}" -c 'SELECT status FROM mtm.status()' 2>&1 || true)
-	echo "node $n: $status"
-	[ "$status" = online ] || failed=$((failed + 1))
+	[ "$status" = online ] || { printf 'not '; failed=$((failed + 1)); }
+	echo "ok node $n: $status"
 done
-exit $((failed > 0))
+[ "$failed" = 0 ]
