@@ -1,147 +1,134 @@
 #!/usr/bin/perl
-# What a run of PostgreSQL's own tests left behind.  Prints TAP.
+# Compares the results of a stock server with those of a cluster.  Prints TAP.
 #
-#	compare.pl DIR URI...
+#	compare.pl DIR [UNDECIDED]
 #
-# DIR/stock and DIR/mtm hold the results; URIs are the nodes.  known_differences
-# names the test files that may differ, each with the reason.
+# DIR/stock/MODULE and DIR/mtm/MODULE hold the results.  Each file must differ exactly as
+# the file "differences" says.  DIR/unlisted gets what is not listed, in the format of that file.
+#
+# With UNDECIDED, a file that differs because of timing is skipped and named there, and the
+# caller must compare it in a run that does not depend on timing.
 
 use strict;
 use warnings;
 
-use Cwd qw(abs_path);
-use File::Basename qw(basename dirname);
+use FindBin;
+use List::Util qw(any first head uniq);
 use Test::More;
-use Time::HiRes qw(sleep time);
 
-my ($dir, @uris) = @ARGV;
-# DIR of a module of contrib lies one level deeper
-my $suite = basename(dirname($dir)) eq 'contrib' ? 'contrib' : basename($dir);
+my ($dir, $undecided) = @ARGV;
+my $list = "$FindBin::Bin/differences";
 
-# --- the results
-
-my %known;
-my $list = dirname(abs_path(__FILE__)) . "/known_differences.$suite";
-if (open my $f, '<', $list)
+sub lines
 {
-	while (<$f>)
+	my ($file) = @_;
+	open my $f, '<', $file or die "$file: $!\n";
+	return <$f>;
+}
+
+sub spew
+{
+	my ($file, @text) = @_;
+	open my $f, '>', $file or die "$file: $!\n";
+	print $f @text;
+	close $f or die "$file: $!\n";
+	return;
+}
+
+my (%listed, @unordered, @any, @kinds);
+for (split /^(?=reason: )/m, join '', grep { !/^(#|$)/ } lines($list))
+{
+	s/\Areason: \S.*\n(?:\t.*\n)*// or die "$list: an entry has no reason:\n$_";
+	for (split /^(?=\w)/m)
 	{
-		next if /^\s*(#|$)/;
-		my ($name, $why) = split ' ', $_, 2;
-		$known{$name} = $why;
+		if (my ($when, $name, $hunks) = /\A(always|sometimes): (\S+)\n((?:@.*\n(?:[-+].*\n)+)+)\z/)
+		{
+			push @{ $listed{$name}{$when} }, split /^(?=@)/m, $hunks;
+		}
+		elsif (/\Aunordered: (\S+) (.+)\n\z/) { push @unordered, { files => $1, line => $2 }; }
+		elsif (/\Aany: (\S+) (.+)\n\z/) { push @any, { files => $1, line => $2 }; }
+		elsif (/\Atiming of (file|run): (.+?): (.+)\n\z/) { push @kinds, { scope => $1, name => $2, line => $3 }; }
+		else { die "$list: could not parse:\n$_"; }
 	}
 }
 
-my @differ;
-for my $stock (sort glob "$dir/stock/*.out")
+# The places where a file's results differ, each with the stock server's line before it
+sub hunks
 {
-	my $name = basename($stock, '.out');
-	my $ours = "$dir/mtm/$name.out";
-	my $diff = -e $ours ? qx(diff -U3 '$stock' '$ours') : "it was not run\n";
-	push @differ, $name if $diff ne '';
-	if ($diff ne '')
-	{
-		open my $f, '>', "$dir/$name.diff" or die "$dir/$name.diff: $!";
-		print $f $diff;
-		close $f;
-	}
-	else
-	{
-		unlink "$dir/$name.diff";
-	}
-	ok($diff eq '' || $known{$name}, $name)
-		or diag(join "\n", grep { defined } (split /\n/, $diff)[ 0 .. 40 ]);
-}
-diag(scalar(@differ) . " test files differ: @differ");
+	my ($name) = @_;
+	my @files = map { "$dir/$_/$name" } qw(stock mtm);
+	my @texts = map { join '', lines("$_.out") } @files;
 
-# --- the nodes
+	for my $entry (grep { $name =~ /^(?:$_->{files})$/ } @unordered)
+	{
+		my $line = qr/(?:$entry->{line}).*\n/;
+		my @orders = map { join '', /^(?:DETAIL:  )?($line)/gm } @texts;
+		$entry->{occurred} ||= $orders[0] ne $orders[1];
+		s{^(?:DETAIL:  )?+\K((?:$line)+)}{join '', sort split /^/, $1}gme for @texts;
+	}
+	spew("$files[$_].compared", $texts[$_]) for 0, 1;
+	my $diff = qx(diff -a -U0 '$files[0].compared' '$files[1].compared');
+	die "could not compare the results of $name\n" if $? != 0 && $? != 1 << 8;
 
-sub run_psql
-{
-	my ($uri, $sql) = @_;
-	open my $out, '-|', 'psql', '-XAtq', '-v', 'ON_ERROR_STOP=1', '-d', $uri, '-c', $sql or die $!;
-	my $text = do { local $/; <$out> } // '';
-	close $out;
-	$text =~ s/\n\z//;
-	return $? == 0 ? $text : undef;
+	my @before = ("\n", split /^/, $texts[0]);
+	my (undef, @parts) = split /^@@ -(\d+)(,0)?.*\n/m, $diff;
+	my @hunks;
+	while (my ($line, $only_added, $text) = splice @parts, 0, 3)
+	{
+		next if any { $name =~ /^(?:$_->{files})$/ && $text =~ /\A(?:-.*\n)*(?:\+(?:$_->{line}).*\n)+\z/ } @any;
+		push @hunks, "@ $before[$only_added ? $line : $line - 1]$text" =~ s/[ \t]+$//gmr;
+	}
+	return @hunks;
 }
 
-my $newest = run_psql($uris[0], 'SELECT mtm.applied_index()');
-my $eventual = (run_psql($uris[0], 'SHOW multimaster.mode') // '') eq 'eventual';
-for my $n (1 .. @uris)
+# What is in the first list more often than in the second
+sub without
 {
-	my $uri = $uris[ $n - 1 ];
-	if ($eventual)
+	my ($these, $those) = @_;
+	my %count;
+	$count{$_}++ for @$those;
+	return grep { --$count{$_} < 0 } @$these;
+}
+
+my @names = uniq sort map { m{([^/]+/[^/]+)\.out$} } glob "'$dir'/{stock,mtm}/*/*.out";
+my (%unlisted, %gone);
+for my $name (@names)
+{
+	my @hunks = hunks($name);
+	$unlisted{$name} = [ without(\@hunks, [ map { @$_ } values %{ $listed{$name} // {} } ]) ];
+	$gone{$name} = [ without($listed{$name}{always} // [], \@hunks) ];
+}
+spew("$dir/unlisted", map { ("always: $_\n", @{ $unlisted{$_} }) } grep { @{ $unlisted{$_} } } @names);
+
+for my $kind (@kinds)
+{
+	$kind->{count} = grep { /^(?:$kind->{line})/m } map { @$_ } values %unlisted;
+	note("$kind->{name}: $kind->{count}");
+}
+
+my @skipped;
+for my $name (@names)
+{
+	my $first = $unlisted{$name}[0] // '';
+	my @problems = (map({ "not listed:\n$_" } @{ $unlisted{$name} }), map { "listed, but did not occur:\n$_" } @{ $gone{$name} });
+	my $kind = first { $_->{scope} eq 'run' ? $_->{count} : $first =~ /^(?:$_->{line})/m } @kinds;
+
+	if (@problems && $kind && $undecided)
 	{
-		my $position = run_psql($uris[0], 'SELECT mtm.journal_position()');
-		is(run_psql($uri, "SELECT mtm.wait_for_node(1, $position, '300 s')"), 't', "node $n has merged all")
-			or diag(run_psql($uri, 'SELECT * FROM mtm.status()') // '');
+		Test::More->builder->skip("$name differs after $kind->{name}, so the second run decides");
+		push @skipped, "$name\n";
 		next;
 	}
-	my $deadline = time + 300;
-	my $applied;
-	for (;;)
-	{
-		$applied = run_psql($uri, 'SELECT mtm.applied_index()');
-		last if defined $applied && defined $newest && $applied >= $newest;
-		last if time > $deadline || (run_psql($uri, 'SELECT status FROM mtm.status()') // '') eq 'disabled';
-		sleep 0.5;
-	}
-	my $status = run_psql($uri, 'SELECT status FROM mtm.status()') // 'no answer';
-	ok($status eq 'online' && ($applied // -1) >= ($newest // 0), "node $n is online and has all")
-		or diag("status $status, applied index " . ($applied // 'unknown') . " of " . ($newest // 'unknown') . "\n" .
-			(run_psql($uri, 'SELECT * FROM mtm.status()') // ''));
+	ok(!@problems, $name) or diag(head(40, split /^/, join '', @problems));
 }
+spew($undecided, @skipped) if $undecided;
 
-sub dumped
+ok(@names > 0, 'there are results');
+if (!$ENV{TESTS})
 {
-	my ($n, @options) = @_;
-	my $file = "$dir/node$n" . join('', @options) . '.sql';
-	# without the key that is another one in each dump
-	system('bash', '-c', "set -o pipefail; pg_dump @options -d '$uris[$n - 1]' 2> '$file.err' | grep -v '^.\\(un\\)\\?restrict ' > '$file'") == 0
-		or diag("pg_dump of node $n: " . qx(head -3 '$file.err'));
-	return $file;
-}
-
-# Definitions; values of sequences are not among them
-my @schemas = map { dumped($_, '-s') } 1 .. @uris;
-for my $n (2 .. @uris)
-{
-	my $diff = qx(diff -U3 '$schemas[0]' '$schemas[$n - 1]');
-	ok(-s $schemas[0] && $diff eq '', "node $n has the schema of node 1")
-		or diag(join "\n", grep { defined } (split /\n/, $diff)[ 0 .. 60 ]);
-}
-
-# Rows of every permanent table and materialized view, as a set, and of the catalogs of large objects
-my $rows_sql = <<'SQL';
-SELECT concat_ws(' ', 'large object', m.oid, pg_get_userbyid(lomowner), lomacl::text, obj_description(m.oid, 'pg_largeobject'),
-	(SELECT md5(string_agg(pageno || ' ' || data::text, ' ' ORDER BY pageno)) FROM pg_largeobject WHERE loid = m.oid))
-FROM pg_largeobject_metadata m ORDER BY m.oid;
-SELECT 'pages without a large object', count(*) FROM pg_largeobject
-WHERE loid NOT IN (SELECT oid FROM pg_largeobject_metadata);
-SELECT string_agg(format('%s %s', name, query_to_xml(format(
-	'SELECT count(*), md5(string_agg(x::text, E''\n'' ORDER BY x::text COLLATE "C")) FROM ONLY %s x', name), true, true, '')),
-	E'\n' ORDER BY name COLLATE "C")
-FROM (SELECT format('%I.%I', nspname, relname) AS name FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-	WHERE relkind IN ('r', 'm') AND relpersistence = 'p' AND relispopulated
-		AND nspname NOT IN ('pg_catalog', 'information_schema', 'mtm') AND nspname !~ '^pg_(toast|temp)') t
-SQL
-# each node refreshes its own
-$rows_sql =~ s/relkind IN \('r', 'm'\)/relkind = 'r'/ if $eventual;
-my @rows;
-for my $n (1 .. @uris)
-{
-	my $text = run_psql($uris[ $n - 1 ], "SET row_security = off; SET extra_float_digits = 3; SET search_path = pg_catalog; $rows_sql") // "no answer $n";
-	$text =~ s/\n(?=[^\n]*[<\s])/\n/g;
-	open my $f, '>', "$dir/node$n.rows" or die "$dir/node$n.rows: $!";
-	print $f $text;
-	close $f;
-	push @rows, "$dir/node$n.rows";
-}
-for my $n (2 .. @uris)
-{
-	my $diff = qx(diff -U2 '$rows[0]' '$rows[$n - 1]');
-	ok(-e $rows[0] && $diff eq '', "node $n has the rows of node 1")
-		or diag(join "\n", grep { defined } (split /\n/, $diff)[ 0 .. 40 ]);
+	my @stale = grep { !$unlisted{$_} && -d "$dir/stock/" . s{/.*}{}r } sort keys %listed;
+	push @stale, map { "unordered: $_->{files} $_->{line}" } grep { defined $_->{occurred} && !$_->{occurred} } @unordered
+		if -d "$dir/stock/regress";
+	is("@stale", '', 'no entry is out of use');
 }
 done_testing();

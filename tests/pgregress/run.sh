@@ -1,242 +1,203 @@
 #!/bin/bash
-# PostgreSQL's own regression suite through node 1 of a cluster of three nodes,
-# and on a server of the same settings without the extension.  Prints TAP: a
-# test file is ok if both gave the same results, and so is the cluster if all
-# its nodes are online and hold the same schema and rows afterwards.
+# Runs one of PostgreSQL's own suites on a stock server and through the writer of a standard
+# cluster, and compares the results, and then the nodes.  Prints TAP.  See README.md.
 #
 #	run.sh regress|isolation|contrib
 #
-# contrib: the suites of contrib's modules and of PL/pgSQL, one after the other;
-# what a module has left is dropped, once the nodes have been compared.
-#
-# TESTS="a b": only these test files, one after the other (after test_setup), or
-# these modules.
+# TESTS="a b": only these test files, one after the other (after test_setup), or these modules.
 # MODE=eventual: through an asynchronous cluster, one test file at a time; only its nodes are compared.
-# CONSISTENCY=strict: the level of the cluster.
-# MTM: the command; MTM_TEST_PORT: first port to try (7900); PGSRC: a source
-# tree of PostgreSQL; MTM_TEST_DIR: where the servers keep their data (/tmp).
-# build/pgregress keeps the results and what differs.  SUITE_LIMIT: seconds that
-# one run of the suite may take (3600).
+# STOCK_RESULTS: a copy of an earlier build/pgregress/SUITE, used instead of the stock server.
+# SUITE_LIMIT: seconds that one run of the suite may take (3600).
+# MTM: the command; MTM_TEST_PORT: first port to try (7900); PGSRC: a source tree of
+# PostgreSQL; MTM_TEST_DIR: where the servers keep their data (/tmp).
 set -euo pipefail
 
 suite=${1:-regress}
-mode=${MODE:-synchronous}
 here=$(cd "$(dirname "$0")" && pwd)
+# shellcheck source=../free_port.sh
 . "$here/../free_port.sh"
-build=$here/../../build/pgregress
 mtm=${MTM:-$here/../../cli/mtm}
 bindir=$(pg_config --bindir)
 testdir=$(dirname "$(dirname "$(pg_config --pgxs)")")/test
 case $suite in
 	regress) database=regression ;;
-	*) database=${suite}_regression ;;
+	isolation | contrib) database=${suite}_regression ;;
+	*) echo "usage: run.sh regress|isolation|contrib" >&2; exit 2 ;;
 esac
-mkdir -p "$build"
-build=$(cd "$build" && pwd)
+case ${MODE:=synchronous} in
+	synchronous) build=$suite ;;
+	eventual) build=$suite-eventual ;;
+	*) echo "MODE must be synchronous or eventual" >&2; exit 2 ;;
+esac
+source_dir=$("$here/fetch.sh")
+build=$(realpath -m "$here/../../build/pgregress/$build")
+rm -rf "$build"
 dir=$(mktemp -d "${MTM_TEST_DIR:-/tmp}/mtm.XXXXXX")
 chmod 755 "$dir"
 export LC_ALL=C
-# seconds that a step of the isolation suite may wait
-export PGISOLATIONTIMEOUT=60
+# A step of the isolation suite is cancelled after twice as many seconds.
+export PG_TEST_TIMEOUT_DEFAULT=30
+status=0
 
-# The servers read and write files of the suite: all runs as their user
+# The servers read and write files of the suite, so everything runs as their user.
 as_user=()
-if [ "$(id -u)" = 0 ]; then
-	as_user=(runuser -u postgres --)
-	chown postgres "$dir"
-fi
+[ "$(id -u)" != 0 ] || as_user=(runuser -u postgres --)
 
-finish()
+remove_servers()
 {
-	[ -e "$dir/stock/postmaster.pid" ] && "${as_user[@]}" "$bindir/pg_ctl" -D "$dir/stock" -m immediate -s stop
+	[ ! -e "$dir/stock/postmaster.pid" ] || "${as_user[@]}" "$bindir/pg_ctl" -D "$dir/stock" -m immediate -s stop
 	if [ -e "$dir/c" ]; then
-		mkdir -p "$build/$suite/log"
-		for node in 1 2 3; do
-			find "$dir/c" -path "*node$node*" -name '*.log' -exec cp {} "$build/$suite/log/node$node.log" \; || true
-		done
+		# That test provokes the warning, and its results show each one.
+		if { "$here/../tools/check-logs" "$dir/c" 2>&1 || true; } |
+			grep -v "pg_regress/advisory_lock WARNING:  you don't own a lock"; then
+			echo "not ok - the logs of the nodes"
+			status=1
+		fi
+		cp "$dir"/c/*.log "$out" || true
 		"$mtm" sandbox destroy "$dir/c" >"$dir/destroy.log" 2>&1 || cat "$dir/destroy.log"
 	fi
-	rm -rf "$dir"
+	rm -rf "$dir/stock"
 }
-trap finish EXIT
+trap 'status=$?; remove_servers; rm -rf "$dir"; exit $status' EXIT
+trap 'exit 1' INT TERM HUP
 
-source_dir=$("$here/fetch.sh")
+# A module is a directory with tests.  The regression and the isolation suite are one each.
 if [ "$suite" = contrib ]; then
 	cp -r "$source_dir/contrib" "$dir/suite"
 	cp -r "$source_dir/src/pl/plpgsql/src" "$dir/suite/plpgsql"
-	cp "$source_dir/src/test/regress/regress.c" "$dir/suite/"
+	# These need another language, a setting or a library, or look at the server's files.
+	(cd "$dir/suite" && rm -rf auto_explain basic_archive ./*_plperl ./*_plpython passwordcheck pg_freespacemap \
+		pg_stat_statements pg_walinspect sepgsql test_decoding)
+	read -ra modules <<<"${TESTS:-$(cd "$dir/suite" && grep -l '^REGRESS ' ./*/Makefile | cut -d/ -f2 | xargs)}"
 else
-	cp -r "$source_dir/src/test/$suite" "$dir/suite"
+	mkdir "$dir/suite"
+	cp -r "$source_dir/src/test/$suite" "$dir/suite/"
+	modules=("$suite")
 fi
-[ "$suite" != isolation ] && gcc -O2 -w -shared -fPIC -I"$(pg_config --includedir-server)" \
-	-o "$dir/suite/regress.so" "$dir/suite/regress.c" &&
-	cp "$(pg_config --pkglibdir)"/{autoinc,refint}.so "$dir/suite/"
-# The specs of prepared transactions are PostgreSQL's installcheck-prepared-txns.
+gcc -O1 -w -shared -fPIC -I"$(pg_config --includedir-server)" -I"$(pg_config --includedir)" \
+	-o "$dir/suite/regress.so" "$source_dir/src/test/regress/regress.c"
+cp "$(pg_config --pkglibdir)"/{autoinc,refint}.so "$dir/suite/"
 if [ "$suite" = isolation ]; then
-	printf 'test: %s\n' prepared-transactions prepared-transactions-cic >>"$dir/suite/isolation_schedule"
+	# Two specs beyond the schedule, as in PostgreSQL's installcheck-prepared-txns.  The first one follows
+	# the hint of the error that it would get at every PREPARE, and that regress/prepared_xacts shows.
+	printf 'test: %s\n' prepared-transactions prepared-transactions-cic >>"$dir/suite/isolation/isolation_schedule"
+	sed -i 's/BEGIN ISOLATION LEVEL/SET multimaster.serializable = node; &/' "$dir/suite/isolation/specs/prepared-transactions.spec"
 fi
-mkdir -p "$dir/results.stock" "$dir/results.mtm"
-[ "${#as_user[@]}" = 0 ] || chown -R postgres "$dir/suite" "$dir/results.stock" "$dir/results.mtm"
+[ "${#as_user[@]}" = 0 ] || chown -R postgres "$dir"
 
-# What the suite expects of its database, and durability that a test can spare
-settings=(fsync=off lc_messages=C timezone=PST8PDT datestyle=Postgres,MDY intervalstyle=postgres_verbose
-	max_prepared_transactions=16 max_connections=100 shared_buffers=128MB max_worker_processes=32
-	max_wal_size=2GB wal_level=replica max_locks_per_transaction=256 autovacuum=off
-	log_min_messages=warning)
-# dblink and postgres_fdw connect by libpq's default
-[ "$suite" != contrib ] || settings+=(unix_socket_directories=/var/run/postgresql)
-database_settings()
+settings=(max_prepared_transactions=10)
+# dblink and postgres_fdw connect by libpq's default, and a sandbox passes no PGHOST on to its servers.
+[ "$suite" != contrib ] || settings+=("unix_socket_directories=$(sed -n 's/^#define DEFAULT_PGSOCKET_DIR *"\(\/.*\)"/\1/p' \
+	"$(pg_config --includedir-server)/pg_config_manual.h")")
+options=()
+free_port "${MTM_TEST_PORT:-7900}" 6
+
+# run_module MODULE stock|mtm PORT
+run_module()
 {
-	psql -XAtq -d "$1" -v ON_ERROR_STOP=1 <<-SQL
-		SET client_min_messages = error;
-		ALTER DATABASE $database SET lc_messages = 'C';
-		ALTER DATABASE $database SET lc_monetary = 'C';
-		ALTER DATABASE $database SET lc_numeric = 'C';
-		ALTER DATABASE $database SET lc_time = 'C';
-		ALTER DATABASE $database SET bytea_output = 'hex';
-		ALTER DATABASE $database SET timezone_abbreviations = 'Default';
-	SQL
+	local module=$1 results=$out/$2/$1 program=$testdir/regress/pg_regress tests code=0
+
+	case $suite in
+		regress) tests=${TESTS:+test_setup $TESTS} tests=${tests:---schedule=parallel_schedule} ;;
+		isolation) tests=${TESTS:---schedule=isolation_schedule} program=$testdir/isolation/pg_isolation_regress ;;
+		contrib) tests=$(perl -0ne 's/\\\n/ /g; s/\$\(\w*\)//g; print $1 if /^REGRESS\s*=\s*(.*)$/m' "$dir/suite/$module/Makefile") ;;
+	esac
+	mkdir -p "$results"
+	# shellcheck disable=SC2086
+	(cd "$dir/suite/$module" &&
+		"${as_user[@]}" timeout -k 10 "${SUITE_LIMIT:-3600}" "$program" --outputdir="$dir/output" --bindir="$bindir" \
+			--dlpath="$dir/suite" --dbname="$database" --host=127.0.0.1 --port="$3" --user=postgres \
+			"${options[@]}" $tests) >"$results.log" 2>&1 || code=$?
+	cp "$dir"/output/results/*.out "$results" || code=2
+	rm -rf "$dir/output"
+	# 1 only means that results are not those that the suite expects.
+	if [ "$code" -gt 1 ] || grep -q 'exited with exit code\|terminated by signal' "$results.log"; then
+		echo "not ok - $module did not run to its end on $2 (exit code $code); see $results.log"
+		exit 1
+	fi
 }
 
-# the run of the suite that did not end in time
-cut=
-
-# What needs another language, a setting or a program that the servers have not, or
-# looks at files of the server and not at tables.  Tests of a module: tests MODULE
-left_out=' auto_explain basic_archive bool_plperl hstore_plperl hstore_plpython jsonb_plperl jsonb_plpython
-	ltree_plpython passwordcheck pg_freespacemap pg_stat_statements pg_walinspect sepgsql test_decoding '
-modules()
+run_stock()
 {
 	local module
 
-	for module in ${TESTS:-$(cd "$dir/suite" && grep -l "^REGRESS " ./*/Makefile | cut -d/ -f2)}; do
-		[[ $left_out == *[[:space:]]${module}[[:space:]]* ]] || echo "$module"
-	done
-}
-tests()
-{
-	perl -0ne 's/\\\n/ /g; print $1 if /^REGRESS\s*\+?=\s*(.*)$/m' "$dir/suite/$1/Makefile" | sed 's/\$([A-Z_]*)//g'
-}
-
-# run_module MODULE NAME PORT
-run_module()
-{
-	local module=$1 name=$2 port=$3 out=$dir/results.$2/$1
-
-	mkdir -p "$out" "$build/contrib/$module/$name"
-	[ "${#as_user[@]}" = 0 ] || chown postgres "$out"
-	# shellcheck disable=SC2046
-	(cd "$dir/suite/$module" &&
-		"${as_user[@]}" timeout -k 10 600 "$testdir/regress/pg_regress" --inputdir="$dir/suite/$module" \
-			--outputdir="$out" --bindir="$bindir" --dlpath="$dir/suite" --use-existing --dbname="$database" \
-			--host=127.0.0.1 --port="$port" --user=postgres $(tests "$module")) \
-		>"$build/contrib/$module/$name.log" 2>&1 || case $? in 124 | 137) cut="$name, $module" ;; esac
-	rm -f "$build/contrib/$module/$name"/*
-	cp "$out"/results/*.out "$build/contrib/$module/$name/"
-}
-
-# drop_all URI
-drop_all()
-{
-	psql -XAtq -d "$1" -v ON_ERROR_STOP=1 <<-'SQL'
-		SET client_min_messages = error;
-		DROP SCHEMA public CASCADE;
-		CREATE SCHEMA public AUTHORIZATION pg_database_owner;
-		GRANT USAGE ON SCHEMA public TO PUBLIC;
-	SQL
-}
-
-# run_suite NAME PORT
-run_suite()
-{
-	local name=$1 port=$2 tests program options=()
-
-	if [ "$suite" = regress ]; then
-		program=$testdir/regress/pg_regress
-		options=(--dlpath="$dir/suite" --max-concurrent-tests=20)
-		# there DDL waits for all who write
-		[ "$mode" != eventual ] || options+=(--max-connections=1)
-		tests=(--schedule="$dir/suite/parallel_schedule")
-		# shellcheck disable=SC2206
-		[ -z "${TESTS:-}" ] || tests=(test_setup $TESTS)
-	else
-		program=$testdir/isolation/pg_isolation_regress
-		tests=(--schedule="$dir/suite/isolation_schedule")
-		# shellcheck disable=SC2206
-		[ -z "${TESTS:-}" ] || tests=($TESTS)
+	if [ -n "${STOCK_RESULTS:-}" ]; then
+		cp -r "$STOCK_RESULTS/${out##*/}/stock" "$out"
+		return
 	fi
-	(cd "$dir/results.$name" &&
-		"${as_user[@]}" timeout -k 10 "${SUITE_LIMIT:-3600}" "$program" --inputdir="$dir/suite" \
-			--outputdir="$dir/results.$name" --bindir="$bindir" --use-existing --dbname="$database" \
-			--host=127.0.0.1 --port="$port" --user=postgres "${options[@]}" "${tests[@]}") \
-		>"$build/$suite.$name.log" 2>&1 || case $? in 124 | 137) cut=$name ;; esac
-	rm -rf "${build:?}/$suite/$name"
-	mkdir -p "$build/$suite/$name"
-	cp "$dir/results.$name"/results/*.out "$build/$suite/$name/"
-	cp "$dir/results.$name"/regression.diffs "$build/$suite/$name/" 2>/dev/null || true
+	"${as_user[@]}" "$bindir/initdb" -D "$dir/stock" -U postgres -A trust -E UTF8 --locale=C.UTF-8 >"$out/initdb.log"
+	"${as_user[@]}" "$bindir/pg_ctl" -D "$dir/stock" -l "$dir/stock/server.log" -w -s start \
+		-o "-h 127.0.0.1 -p $port -k $dir ${settings[*]/#/-c }"
+	for module in "${modules[@]}"; do
+		run_module "$module" stock "$port"
+	done
+	remove_servers
 }
 
-port=$(free_port "${MTM_TEST_PORT:-7900}" 4)
+# Prints the port of the writer.  In an asynchronous cluster that is node 1.
+writer_port()
+{
+	local node
 
-# --- without the extension
-if [ "$mode" = eventual ]; then
-	rm -rf "${build:?}/$suite/stock"
-elif [ -n "${STOCK_RESULTS:-}" ]; then
-	rm -rf "${build:?}/$suite/stock"
-	mkdir -p "$build/$suite"
-	cp -r "$STOCK_RESULTS" "$build/$suite/stock"
-else
-	"${as_user[@]}" "$bindir/initdb" -D "$dir/stock" -U postgres -A trust -E UTF8 --locale=C.UTF-8 \
-		--no-instructions >"$dir/initdb.log"
-	{
-		printf "%s\n" "listen_addresses = '127.0.0.1'" "unix_socket_directories = '$dir'"
-		for setting in "${settings[@]}"; do
-			printf "%s = '%s'\n" "${setting%%=*}" "${setting#*=}"
+	[ "$MODE" = synchronous ] || { echo "$port"; return; }
+	for _ in {1..60}; do
+		for node in "$port" $((port + 1)) $((port + 2)); do
+			[ "$(psql -XAtc 'SELECT mtm.is_writer()' "postgres://postgres@127.0.0.1:$node/home")" != t ] ||
+				{ echo "$node"; return; }
 		done
-	} >>"$dir/stock/postgresql.conf"
-	"${as_user[@]}" "$bindir/pg_ctl" -D "$dir/stock" -l "$dir/stock.log" -o "-p $((port + 3))" -w -s start
-	uri="host=127.0.0.1 port=$((port + 3)) user=postgres"
-	psql -XAtqd "$uri dbname=postgres" -c "CREATE DATABASE $database TEMPLATE template0 LOCALE 'C.UTF-8'"
-	database_settings "$uri dbname=$database"
-	if [ "$suite" = contrib ]; then
-		for module in $(modules); do
-			run_module "$module" stock $((port + 3))
-			drop_all "$uri dbname=$database"
-		done
-	else
-		run_suite stock $((port + 3))
-	fi
-	"${as_user[@]}" "$bindir/pg_ctl" -D "$dir/stock" -m immediate -s stop
-fi
-
-# --- with it
-# The expected files list dependent objects in the order of their OIDs
-options=(--set multimaster.equal_type_oids=off)
-for setting in "${settings[@]}"; do
-	options+=(--set "$setting")
-done
-"$mtm" sandbox create "$dir/c" --quiet --mode "$mode" --consistency "${CONSISTENCY:-relaxed}" --port "$port" --database "$database" "${options[@]}"
-mapfile -t uris < <("$mtm" sandbox uri "$dir/c")
-for uri in "${uris[@]}"; do
-	database_settings "$uri"
-done
-if [ "$suite" = contrib ]; then
-	failed=()
-	for module in $(modules); do
-		run_module "$module" mtm "$port"
-		[ -z "$cut" ] || break
-		echo "# $module"
-		"$here/compare.pl" "$build/contrib/$module" "${uris[@]}" || failed+=("$module")
-		drop_all "${uris[0]}"
+		sleep 0.5
 	done
-	echo "# failed: ${failed[*]:-none}"
-else
-	run_suite mtm "$port"
+	echo "no node is the writer" >&2
+	return 1
+}
+
+# run_cluster OPTION...
+run_cluster()
+{
+	local module writer uris
+
+	"$mtm" sandbox create "$dir/c" --quiet --port "$port" "$@" "${settings[@]/#/--set=}"
+	mapfile -t uris < <("$mtm" sandbox uri "$dir/c" | sed "s/dbname=home/dbname=$database/")
+	writer=$(writer_port)
+	for module in "${modules[@]}"; do
+		run_module "$module" mtm "$writer"
+		echo "# the nodes after $module"
+		"$here/nodes.pl" "$out/mtm/$module" "${uris[@]}" || status=1
+	done
+	if [ "$MODE" = synchronous ]; then
+		[ "$(writer_port)" = "$writer" ] || { echo "not ok - the writer has changed"; status=1; }
+		# remove_servers() looks for warnings.
+		MTM_TEST_WARNINGS='' "$here/../tools/compare-nodes" "$dir/c" || status=1
+	fi
+	remove_servers
+}
+
+# run_both NAME
+run_both()
+{
+	out=$build/$1
+	mkdir -p "$out"
+	run_stock
+	echo "# $1 run: the stock server has ended after $SECONDS s"
+	run_cluster --standard --database home
+	echo "# $1 run: the cluster has ended after $SECONDS s"
+}
+
+if [ "$MODE" = eventual ]; then
+	out=$build
+	# DDL waits for all who write there.
+	options=(--use-existing --max-connections=1)
+	run_cluster --mode eventual --database "$database"
+	exit "$status"
 fi
 
-if [ -n "$cut" ]; then
-	echo "Bail out!  The suite did not end in time ($cut); SUITE_LIMIT gives it more than 3600 s."
-	exit 1
+run_both first
+"$here/compare.pl" "$out" "$build/undecided" || status=1
+if [ -s "$build/undecided" ]; then
+	# Nothing depends on timing now.  Unlike autovacuum=off, this changes no plans.
+	settings+=(autovacuum_naptime=1d)
+	options=(--max-connections=1)
+	run_both second
+	"$here/compare.pl" "$out" || status=1
 fi
-[ "$suite" != contrib ] || exit $((${#failed[@]} > 0))
-"$here/compare.pl" "$build/$suite" "${uris[@]}"
+exit "$status"
