@@ -57,7 +57,7 @@ sub free_ports
 {
 	my ($count) = @_;
 	my $first = $ENV{MTM_TEST_PORT} // 7700;
-	# The ports in between are left to ../free_port.sh, which takes no locks.
+	# The ports in between are left to ../free_port.sh and to tests with ports of their own.
 	for my $port ($first .. $first + 90 - $count, $first + 400 .. $first + 700)
 	{
 		my @got = grep { _reserve($_) } $port .. $port + $count - 1;
