@@ -184,8 +184,12 @@ sub on_older_postgres
 			"$below.part", "postgresql-$major=$oldest->[1]");
 		rename "$below.part", $below or die "$below: $!";
 	}
-	return _install("present, on PostgreSQL $major.$oldest->[0]", $top, { below => $below,
+	my $older = _install("present, on PostgreSQL $major.$oldest->[0]", $top, { below => $below,
 		bin => "/usr/lib/postgresql/$major/bin", lib => "/usr/lib/postgresql/$major/lib", share => "/usr/share/postgresql/$major" });
+
+	# The server's package has no client
+	symlink _pg('bindir') . '/psql', "$older->{bin}/psql" or die "$older->{bin}/psql: $!";
+	return $older;
 }
 
 # The version of its SQL objects
