@@ -116,8 +116,10 @@ class Running:
         return Result(self.job, verdict, seconds, passed, reason, self.log)
 
 
-def may_start(job: Job, beside: list[Job]) -> bool:
-    """Two runs of one file would share its output files."""
+def may_start(job: Job, beside: list[Job], slots: int) -> bool:
+    if sum("idle" not in other.entry.needs for other in beside) >= slots:
+        return False
+    # Two runs of one file would share its output files.
     return not any("alone" in job.entry.needs + other.entry.needs or job.entry.file == other.entry.file or
                    ("serial" in job.entry.needs and "serial" in other.entry.needs and job.entry.suite == other.entry.suite)
                    for other in beside)
@@ -131,12 +133,12 @@ def run_all(jobs: list[Job], start: Callable[[Job], Running], report: Callable[[
     try:
         while running or (waiting and time.monotonic() < deadline):
             for job in list(waiting):
-                if len(running) >= slots or time.monotonic() >= deadline:
+                if time.monotonic() >= deadline:
                     break
                 if "root" in job.entry.needs and os.geteuid() != 0:
                     waiting.remove(job)
                     report(Result(job, "skipped", 0, reason="needs root"))
-                elif may_start(job, [other.job for other in running]):
+                elif may_start(job, [other.job for other in running], slots):
                     waiting.remove(job)
                     running.append(start(job))
             time.sleep(0.05)

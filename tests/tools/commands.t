@@ -101,6 +101,8 @@ $tree->write_script('tests/t/c.t', 'until grep -q -e -b ../../order; do sleep 0.
 $tree->write_script('tests/t/a.t', 'echo +a >>../../order; sleep 0.3; echo -a >>../../order; echo ok; echo 1..1');
 run('tests/run t --jobs 9');
 is(order(), '+a-a+b-b', 'serial tests take turns');
+run('sed -i "s/1 - /3 idle /" tests/manifest; tests/run t --jobs 1');
+is("$code " . order(), '0 +a-a+b-b', 'an idle test leaves its place to others');
 
 run('tests/run t/b.t --record --jobs 1 && sed -i "s/^check  *1  serial/check ? serial/" tests/manifest && PAUSE=2 tests/run t/b.t --record');
 like(($tree->run('cat tests/manifest'))[1], qr/\Acheck 2 serial t\/a\.t\ncheck +(?!1 )\d+  serial t\/b\.t\n/, '--record writes the duration');
