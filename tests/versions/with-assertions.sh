@@ -13,7 +13,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 major=$1
 cache=$("$here/../../scripts/cache-dir.sh" assert)
 # -O1 compiles much faster than -O2; -g1 is enough for a backtrace.
-options=(--enable-cassert --enable-tap-tests --with-openssl --with-gssapi --with-lz4 --with-icu --with-libxml
+options=(--enable-cassert --enable-tap-tests --with-openssl --with-gssapi --with-lz4 --with-icu --with-libxml --with-uuid=e2fs
 	--without-readline --with-system-tzdata=/usr/share/zoneinfo 'CFLAGS=-O1 -g1')
 
 # PostgreSQL's makefiles do not work as a sub-make of another project.
