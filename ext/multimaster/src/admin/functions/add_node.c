@@ -585,6 +585,8 @@ add_member(const char *conninfo, bool as_voter)
 				a->added = true;
 			}
 			mtm_member_change(a->id, "newcomer", a->conninfo, LEADER_TIMEOUT_S, &base);
+			/* If the next step fails, the caller looks for the learner in this node's mtm.nodes(). */
+			mtm_member_wait_for_kind(a->id, RAFT_LEARNER);
 			tell_newcomer(a, &base);
 		}
 		wait_for_newcomer(a);

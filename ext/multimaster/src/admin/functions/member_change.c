@@ -291,7 +291,7 @@ mtm_member_wait_for_kind(int id, int kind)
 
 		LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
 		done = mtm_shared->commit_index >= mtm_shared->config_index &&
-			(kind == 0 ? m->id == 0 : m->id != 0 && m->kind == kind && mtm_member_is_online(m));
+			(kind == 0 ? m->id == 0 : m->id != 0 && m->kind == kind && (kind == RAFT_LEARNER || mtm_member_is_online(m)));
 		LWLockRelease(mtm_shared->status_lock);
 		if (done)
 			return;

@@ -38,7 +38,7 @@ extern void mtm_member_change(int id, const char *kind, const char *conninfo, in
 							  MtmMemberBase *base);
 /* The same for clean-up: no ERROR, but false */
 extern bool mtm_member_try_change(int id, const char *kind, const char *conninfo, int timeout_s);
-/* Until this node knows the change as committed, and the member is there; 0: no member */
+/* Waits until this node knows that the change is committed, and a voter or referee is online; kind 0: no member */
 extern void mtm_member_wait_for_kind(int id, int kind);
 
 /* link_privileges.c: reports it if a new connection string switches to a role that lacks a privilege; and a step of hooks.c */
