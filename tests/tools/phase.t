@@ -17,7 +17,8 @@ $ENV{TMPDIR} = $top;
 # The exit code or the signal, standard output and standard error
 sub outcome
 {
-	run([@_], \"input\n", \my $out, \my $err);
+	# The input is a file, because nobody would read it from a pipe.
+	run([@_], '<', $phase, '>', \my $out, '2>', \my $err);
 	return join '|', $? & 127 ? 'signal ' . ($? & 127) : $? >> 8, $out, $err;
 }
 

@@ -134,8 +134,9 @@ sub stop_its_backend
 	poll_until(sub {
 		$backend = eval { psql_ok(admin($servers[0]), "SELECT pid FROM pg_stat_activity WHERE datname = 'mydb' AND application_name = 'mtm'"
 				. " AND (query ~ '^CREATE EXTENSION' AND state = 'idle' OR query ~ 'init_cluster')") };
+		# The server may still be restarting, and psql then succeeds with a FATAL message.
+		($backend // '') =~ /^\d+\z/;
 	}) or die "mtm does not make the extension\n";
-	$backend =~ /^\d+\z/ or die "not one backend: $backend\n";
 	kill 'STOP', $backend;
 	return $backend;
 }
