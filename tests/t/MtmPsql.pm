@@ -22,7 +22,7 @@ use Socket qw(AF_INET INADDR_LOOPBACK IPPROTO_TCP MSG_NOSIGNAL SOCK_STREAM TCP_N
 use Time::HiRes qw(sleep);
 
 # The variables that libpq ignores or that new() handles, given a complete connection string
-my $HARMLESS_VARIABLE = qr/^PG(?:_\w+|BIN|DATA|DATABASE|HOST|OPTIONS|PASSFILE|PASSWORD|PORT|SERVICEFILE|SRC|USER)$/;
+my $HARMLESS_VARIABLE = qr/^PG(?:_\w+|BIN|CTLTIMEOUT|DATA|DATABASE|HOST|OPTIONS|PASSFILE|PASSWORD|PORT|SERVICEFILE|SRC|USER)$/;
 
 # About as long as psql takes to start.  Tests see the same pace with and without psql, and a
 # loop around a query leaves the processors to the servers.

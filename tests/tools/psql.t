@@ -4,6 +4,9 @@
 use strict;
 use warnings;
 
+# Before the libraries are loaded, because a variable that they set must not leave everything to psql
+BEGIN { delete @ENV{ 'MTM_TEST_PSQL', grep { /^PG(?!_|BIN)/ } keys %ENV }; }
+
 use FindBin;
 use lib "$FindBin::Bin/../t";
 use MtmCluster qw(run_program);
@@ -11,7 +14,6 @@ use MtmPsql;
 use MtmServer qw(pg_program);
 use Test::More;
 
-delete @ENV{ 'MTM_TEST_PSQL', grep { /^PG(?!_|BIN)/ } keys %ENV };
 my $server = MtmServer->new(conf => [ 'fsync = off', 'ssl = off' ]);
 my $uri = $server->uri;
 
