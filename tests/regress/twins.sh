@@ -16,6 +16,7 @@ is_server_wide()
 	case $1 in
 		differences) ;;	# has settings that the comparison of the nodes cannot attribute to a copy
 		local) ;;	# counts the entries of the log
+		pg16 | pg17) ;;	# drop members of roles, which the comparison in the twin can then see without a name
 		roles) ;;	# changes the superuser's password
 		*) return 1 ;;
 	esac
