@@ -108,6 +108,11 @@ if ! simulate "${matching[@]}" && ! simulate "${missing[@]}"; then
 	fail "$plan"
 fi
 
+# A package may need a newer server.  Its pg_dump and headers must then follow: pg_upgrade fails with an older pg_dump.
+if grep -q "^Inst postgresql-$version \[" <<<"$plan"; then
+	simulate "${missing[@]}" "postgresql-client-$version" "postgresql-server-dev-$version" || fail "$plan"
+fi
+
 # Upgrading or removing postgresql-NN stops the clusters of that version.  postgresql-common
 # controls all clusters, and a new upstream version of libc6 or libpam0g restarts them too.
 # The lines are "Inst NAME [OLD] (NEW ...)" and "Remv NAME [OLD]".

@@ -68,7 +68,9 @@ sub install
 		%settings);
 	write_file('calls', '');
 	my @command = defined $ENV{ANSWER} ? ('script', '-qec', "$script $sections", '/dev/null') : ($script, split ' ', $sections);
-	run(\@command, \(($ENV{ANSWER} // 'y') . "\n"), '>&', \my $said);
+	# The input is a file, because the script may end without reading a pipe.
+	write_file('answer', ($ENV{ANSWER} // 'y') . "\n");
+	run(\@command, '<', "$top/answer", '>&', \my $said);
 	my $code = $? >> 8;
 	$calls = qx(cat $top/calls);
 	$installed = $calls =~ s/^\S+ install( -o \S+| -\S+)* |\n//gr;
@@ -133,6 +135,7 @@ for (
 like(install('two', PLAN => $upgrade), qr/upgrade or remove: postgresql-15\n.*Stop these servers first/s, 'a refusal names the package and the remedy');
 like(install('two', PLAN => $upgrade, CLUSTERS => '15 main 5432 down postgres'), $one_line, 'no question if no server is running');
 like(install('two', PLAN => $upgrade, ANSWER => '') . "[$installed]", qr/^1 .*Continue\? .*\[\]\z/s, 'on a terminal the default is no');
-like(install('two', PLAN => $upgrade, ANSWER => 'y') . "[$installed]", qr/^0 .*Continue\? .*\[gdb rsync\]\z/s, 'and yes installs');
+like(install('two', PLAN => $upgrade, ANSWER => 'y') . "[$installed]", qr/^0 .*Continue\? .*\[gdb rsync postgresql-client-15 postgresql-server-dev-15\]\z/s,
+	"and yes installs, with the new server's programs and headers");
 
 done_testing();
