@@ -546,6 +546,7 @@ sub _keep_away
 	my $whole = bless { %$self, nodes => $node, uris => [ @{ $self->{uris} } ] }, ref $self;
 
 	splice @{ $self->{uris} }, $self->{nodes};
+	$self->{with_further_nodes} = $whole;
 	$whole->_take_away($node, $how);
 	my $preparer = $prepares && MtmPreparer->start($whole, $node - 1);
 	$MtmCompare::before{ $self->{dir} } = sub {
@@ -562,7 +563,8 @@ sub end_absence
 	my ($self) = @_;
 	return unless $MtmCompare::before{ $self->{dir} };
 	$self->compare_nodes;
-	$self->set_leader(1);
+	# one of them may have been elected
+	$self->{with_further_nodes}->set_leader(1);
 	for my $node ($self->{nodes} + 2, $self->{nodes} + 1)
 	{
 		$self->home->query(1, "SELECT mtm.drop_node($node)");
