@@ -562,6 +562,20 @@ lock_next(const struct lock_client *c, lock_handle *h, bool *kept)
 	return *h != 0 ? &c->slot[*h].claim : NULL;
 }
 
+const struct lock_claim *
+lock_scan(const struct lock_client *c, lock_handle *h, bool *kept)
+{
+	while (*h < c->highest)
+	{
+		const struct slot *s = &c->slot[++*h];
+
+		*kept = s->use == SLOT_KEPT;
+		if (*kept || s->use == SLOT_OWNED)
+			return &s->claim;
+	}
+	return NULL;
+}
+
 bool
 lock_client_has_output(const struct lock_client *c)
 {

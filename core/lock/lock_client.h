@@ -98,6 +98,8 @@ extern void lock_keep(struct lock_client *c, uint16_t owner, uint64_t serial);
 extern bool lock_is_lost(const struct lock_client *c, uint16_t owner);
 /* Iterates from *h = 0 on.  *kept: its session has released it. */
 extern const struct lock_claim *lock_next(const struct lock_client *c, lock_handle *h, bool *kept);
+/* The same in the order of the handles.  Claims may come and go between calls without hiding others, and *h may be any number. */
+extern const struct lock_claim *lock_scan(const struct lock_client *c, lock_handle *h, bool *kept);
 /* Is lock_client_flush() due? */
 extern bool lock_client_has_output(const struct lock_client *c);
 

@@ -375,6 +375,10 @@ order_receive(struct order *o, const struct wire_msg *msg, uint64_t now_ms)
 			if (o->ops.loan != NULL && order_is_member(o, msg->from))
 				o->ops.loan(o->arg, msg->from, &msg->u.loan);
 			break;
+		case WIRE_ADVISORY:
+			if (o->ops.advisory != NULL && order_is_member(o, msg->from))
+				o->ops.advisory(o->arg, msg->from, &msg->u.advisory);
+			break;
 		default:
 			break;				/* of a later version */
 	}
@@ -462,17 +466,35 @@ order_trial(struct order *o, uint8_t to, const struct wire_trial *trial)
 	o->ops.send(o->arg, &m);
 }
 
+static bool
+understands(const struct order *o, uint8_t to, uint8_t type)
+{
+	return !o->stopped && to >= 1 && to <= RAFT_MAX_MEMBERS && o->peer[to].up && wire_knows(o->peer[to].speaks, type);
+}
+
 bool
 order_loan(struct order *o, uint8_t to, const struct wire_loan *loan)
 {
 	struct wire_msg m;
 
-	if (o->stopped || to < 1 || to > RAFT_MAX_MEMBERS || !o->peer[to].up || !wire_knows(o->peer[to].speaks, WIRE_LOAN))
+	if (!understands(o, to, WIRE_LOAN))
 		return false;
 	order_msg_init(o, &m, WIRE_LOAN, to);
 	m.u.loan = *loan;
 	o->ops.send(o->arg, &m);
 	return true;
+}
+
+void
+order_advisory(struct order *o, uint8_t to, const struct wire_advisory *advisory)
+{
+	struct wire_msg m;
+
+	if (!understands(o, to, WIRE_ADVISORY))
+		return;
+	order_msg_init(o, &m, WIRE_ADVISORY, to);
+	m.u.advisory = *advisory;
+	o->ops.send(o->arg, &m);
 }
 
 void

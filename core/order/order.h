@@ -128,6 +128,8 @@ struct order_ops
 	void		(*loan) (void *arg, uint8_t from, const struct wire_loan *loan);
 	/* Sessions must see the new values when this returns; may be NULL */
 	void		(*lease) (void *arg, const struct order_lease *lease);
+	/* A member asks for the advisory locks of this one, or answers; may be NULL */
+	void		(*advisory) (void *arg, uint8_t from, const struct wire_advisory *advisory);
 };
 
 /* The lease of advisory locks, in election timeouts.  It has to outlast an election. */
@@ -256,6 +258,8 @@ extern void order_goodbye(struct order *o);
 extern void order_trial(struct order *o, uint8_t to, const struct wire_trial *trial);
 /* Returns false if that member is down or too old for this message.  It may get lost even so. */
 extern bool order_loan(struct order *o, uint8_t to, const struct wire_loan *loan);
+/* Is not sent if that member is down or too old for it, and may get lost */
+extern void order_advisory(struct order *o, uint8_t to, const struct wire_advisory *advisory);
 extern void order_set_local(struct order *o, const struct order_local *local);
 /* Nobody would notice if this member got the log a little later (order_send.c, S7) */
 extern void order_set_unused(struct order *o, bool unused);

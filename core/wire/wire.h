@@ -32,7 +32,7 @@
 #include "../certify/certify.h"
 #include "../raft/raft.h"
 
-#define WIRE_VERSION		8	/* of messages: the newest that this build speaks */
+#define WIRE_VERSION		9	/* of messages: the newest that this build speaks */
 #define WIRE_ENTRY_VERSION	4	/* of log entries: the same */
 #define WIRE_HEADER_SIZE	24
 #define WIRE_MAX_FRAME		(8 * 1024 * 1024)
@@ -166,7 +166,8 @@ enum wire_msg_type
 	WIRE_LOCKS_REPLY,			/* leader -> any: the same */
 	WIRE_LOAN,					/* any -> any: values of a sequence */
 	WIRE_GOODBYE,				/* any -> all: it stops, and gives back its lease; a wire_hello */
-	WIRE_LEASE					/* reader -> leader -> nodes: the indexes of leased reads */
+	WIRE_LEASE,					/* reader -> leader -> nodes: the indexes of leased reads */
+	WIRE_ADVISORY				/* any -> any: which advisory locks a node has, for pg_locks */
 };
 
 #define WIRE_MAX_ENTRIES	4096	/* raft entries in one APPEND */
@@ -377,6 +378,26 @@ struct wire_loan
 	uint32_t	database;		/* as in an entry */
 };
 
+#define WIRE_MAX_ADVISORY	128		/* locks in one answer */
+
+struct wire_advisory_lock
+{
+	uint64_t	key;
+	bool		is_pair;		/* the key consists of two integers */
+	bool		exclusive;
+	bool		granted;
+};
+
+struct wire_advisory
+{
+	bool		is_answer;
+	uint64_t	ctx;			/* the asker's */
+	uint32_t	database;		/* as in an entry */
+	uint32_t	position;		/* 0 in the first question and the last answer; else from the previous answer */
+	uint32_t	n;
+	struct wire_advisory_lock lock[WIRE_MAX_ADVISORY];
+};
+
 /* STATUS has the figures for flow control from this version on; before, they read as 0 */
 #define WIRE_FLOW_SINCE		6
 /* The same for the sender's links */
@@ -472,6 +493,7 @@ struct wire_msg
 		struct wire_locks locks;
 		struct wire_loan loan;
 		struct wire_lease lease;
+		struct wire_advisory advisory;
 	}			u;
 };
 

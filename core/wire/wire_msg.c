@@ -42,6 +42,8 @@
  *	LOAN					what u8, at_end u8, ctx u64, index u64, version u64, count u64,
  *							first u64, last u64, two texts, database u32
  *	LEASE					term u64, known u64, stable u64, lease_ms u32
+ *	ADVISORY				is_answer u8, ctx u64, database u32, position u32, n u32,
+ *							then each: key u64, is_pair u8, exclusive u8, granted u8
  *
  * In the messages of raft every u64 is at most MAX_NUMBER.  Nothing may follow
  * the last field.  Another layout needs another WIRE_VERSION, and a line in
@@ -60,6 +62,7 @@
 #define ENTRY_HEADER_SIZE	13
 #define REJECT_SIZE			25
 #define LOCK_SIZE			31
+#define ADVISORY_SIZE		11
 #define STATUS_FLOW_SIZE	25
 #define DIVERGENCE_MAX_SIZE	(19 + 17 * WIRE_MAX_VERDICTS)
 
@@ -81,7 +84,8 @@ static const struct
 	{10508, 4},
 	{10599, 5},
 	{10699, 6},
-	{10799, 7}
+	{10799, 7},
+	{10899, 8}
 };
 
 uint8_t
@@ -116,6 +120,8 @@ layout_version(uint8_t type, uint8_t version)
 		return version < 6 ? 0 : 6;
 	if (type == WIRE_LOAN || type == WIRE_GOODBYE || type == WIRE_LEASE)
 		return version < 7 ? 0 : 7;
+	if (type == WIRE_ADVISORY)
+		return version < 9 ? 0 : 9;
 	if (type == WIRE_ROW_FENCE)
 		return version < 4 ? 0 : version < 5 ? 4 : 5;
 	if ((type >= RAFT_MSG_PREVOTE && type <= RAFT_MSG_REBUILD) ||
@@ -165,6 +171,9 @@ wire_msg_size(const struct wire_msg *m)
 			break;
 		case WIRE_LOAN:
 			size += 2 * WIRE_NAME_SIZE;
+			break;
+		case WIRE_ADVISORY:
+			size += (size_t) m->u.advisory.n * ADVISORY_SIZE;
 			break;
 		default:
 			break;
@@ -446,6 +455,25 @@ encode_loan(struct bytes_out *out, const struct wire_loan *l)
 	bytes_out32(out, l->database);
 }
 
+static void
+encode_advisory(struct bytes_out *out, const struct wire_advisory *a)
+{
+	bytes_out8(out, a->is_answer);
+	bytes_out64(out, a->ctx);
+	bytes_out32(out, a->database);
+	bytes_out32(out, a->position);
+	bytes_out32(out, a->n);
+	if (a->n > WIRE_MAX_ADVISORY)
+		out->ok = false;
+	for (uint32_t i = 0; out->ok && i < a->n; i++)
+	{
+		bytes_out64(out, a->lock[i].key);
+		bytes_out8(out, a->lock[i].is_pair);
+		bytes_out8(out, a->lock[i].exclusive);
+		bytes_out8(out, a->lock[i].granted);
+	}
+}
+
 size_t
 wire_msg_encode(const struct wire_msg *m, void *buf, size_t size)
 {
@@ -506,6 +534,9 @@ wire_msg_encode(const struct wire_msg *m, void *buf, size_t size)
 			break;
 		case WIRE_LOAN:
 			encode_loan(&out, &m->u.loan);
+			break;
+		case WIRE_ADVISORY:
+			encode_advisory(&out, &m->u.advisory);
 			break;
 		case WIRE_LEASE:
 			out_number(&out, m->u.lease.term);
@@ -818,6 +849,25 @@ decode_loan(struct bytes_in *in, struct wire_loan *l)
 		in->ok = false;
 }
 
+static void
+decode_advisory(struct bytes_in *in, struct wire_advisory *a)
+{
+	a->is_answer = bytes_in_bool(in);
+	a->ctx = bytes_in64(in);
+	a->database = bytes_in32(in);
+	a->position = bytes_in32(in);
+	a->n = bytes_in32(in);
+	if (a->n > WIRE_MAX_ADVISORY)
+		in->ok = false;
+	for (uint32_t i = 0; in->ok && i < a->n; i++)
+	{
+		a->lock[i].key = bytes_in64(in);
+		a->lock[i].is_pair = bytes_in_bool(in);
+		a->lock[i].exclusive = bytes_in_bool(in);
+		a->lock[i].granted = bytes_in_bool(in);
+	}
+}
+
 size_t
 wire_frame_length(const void *header, size_t len)
 {
@@ -913,6 +963,9 @@ wire_msg_decode(struct wire_msg *m, struct raft_entry *entries, unsigned max_ent
 			break;
 		case WIRE_LOAN:
 			decode_loan(&in, &m->u.loan);
+			break;
+		case WIRE_ADVISORY:
+			decode_advisory(&in, &m->u.advisory);
 			break;
 		case WIRE_LEASE:
 			m->u.lease.term = in_number(&in);

@@ -78,6 +78,8 @@ $c->everywhere_is('SELECT count(*) FROM after_cuts', '0', 'and the cluster goes 
 	system('mount', '--bind', "$c->{dir}/hosts", '/etc/hosts') == 0 or die 'mount failed';	# for this test alone
 	$c->home->query(1, sprintf q{SELECT mtm.alter_node(3, 'host=db3 port=5432 dbname=%s user=postgres')}, $c->home_name);
 	ok($c->wait_online, 'all are online with a host name');
+	$c->disk(1, lookup_ms => 3600 * 1000);
+	is(($c->try(1, 'ALTER TABLE after_cuts ADD b int'))[1], '', 'DDL needs no lookup of a connected node');
 	for my $lookup_s (40, 3600)
 	{
 		$c->disk($_, lookup_ms => $lookup_s * 1000) for 1, 2;

@@ -17,7 +17,7 @@ const uint8_t sample_msg_types[] = {
 	RAFT_MSG_APPEND, RAFT_MSG_APPEND_REPLY, RAFT_MSG_TIMEOUT_NOW, RAFT_MSG_REBUILD,
 	WIRE_PROPOSE, WIRE_PROPOSE_ACK, WIRE_READ, WIRE_READ_REPLY, WIRE_STATUS, WIRE_HELLO,
 	WIRE_FENCE, WIRE_FENCE_REPLY, WIRE_TRIAL, RAFT_MSG_COMMIT_IF, WIRE_ROW_FENCE, WIRE_LOCKS, WIRE_LOCKS_REPLY, WIRE_LOAN, WIRE_GOODBYE,
-	WIRE_LEASE
+	WIRE_LEASE, WIRE_ADVISORY
 };
 const unsigned sample_n_msg_types = sizeof(sample_msg_types);
 
@@ -329,6 +329,13 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 			m->u.fence.n_keys = (uint32_t) sample_below(rng, WIRE_MAX_FENCE_KEYS + 1);
 			for (uint32_t i = 0; i < m->u.fence.n_keys; i++)
 				m->u.fence.key[i] = some64(rng);
+			break;
+		case WIRE_ADVISORY:
+			m->version = 9;
+			m->u.advisory = (struct wire_advisory) {sample_below(rng, 2), some64(rng), some32(rng), some32(rng), 0, {{0}}};
+			m->u.advisory.n = sample_below(rng, 20) == 0 ? WIRE_MAX_ADVISORY : (uint32_t) sample_below(rng, 5);
+			for (uint32_t i = 0; i < m->u.advisory.n; i++)
+				m->u.advisory.lock[i] = (struct wire_advisory_lock) {some64(rng), sample_below(rng, 2), sample_below(rng, 2), sample_below(rng, 2)};
 			break;
 		case WIRE_LOAN:
 			m->version = 7;

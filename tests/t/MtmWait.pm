@@ -25,7 +25,7 @@ $ENV{PGCTLTIMEOUT} = $TIMEOUT;
 my $ACTIVITY = <<'SQL';
 SELECT pid, backend_type, state, wait_event_type, wait_event, pg_blocking_pids(pid) AS blockers,
 	left(regexp_replace(query, '\s+', ' ', 'g'), 80) AS query
-FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND state IS DISTINCT FROM 'idle' AND wait_event_type IS DISTINCT FROM 'Activity'
+FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND state IS DISTINCT FROM 'idle' AND wait_event IS DISTINCT FROM 'MultimasterIdle' AND wait_event_type IS DISTINCT FROM 'Activity'
 SQL
 
 my $reported = 0;

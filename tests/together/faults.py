@@ -31,7 +31,7 @@ LONG_OUTAGE_SECONDS = 7
 TARGETS = ("migrate", "migrate", "large", "tenant", "prepared", "")
 
 WORKERS = ("backend_type ~ 'multimaster|logical|walsender'", "backend_type ~ 'multimaster' AND state = 'active'",
-           "backend_type ~ 'builder|trial|early|cleaner' AND state IS DISTINCT FROM 'idle'")
+           "backend_type ~ 'builder|trial|early|cleaner' AND (state = 'active' OR backend_type ~ 'cleaner')")
 
 
 @dataclass(frozen=True)

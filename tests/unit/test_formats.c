@@ -132,6 +132,8 @@ test_versions(void **state)
 	assert_false(wire_knows(6, WIRE_LOAN));
 	assert_int_equal(wire_version_of(10700), 7);
 	assert_int_equal(wire_version_of(10800), 8);
+	assert_false(wire_knows(8, WIRE_ADVISORY));
+	assert_int_equal(wire_version_of(10900), 9);
 	/* a new version of messages comes with a new release, and a line in releases[] */
 	assert_int_equal(wire_version_of(MTM_PRODUCT_VERSION), WIRE_VERSION);
 	assert_int_equal(wire_version_of(990000), WIRE_VERSION);

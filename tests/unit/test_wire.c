@@ -501,6 +501,18 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 			assert_true(a->u.fence_reply.ok == b->u.fence_reply.ok);
 			assert_true(a->u.fence_reply.index == b->u.fence_reply.index);
 			break;
+		case WIRE_ADVISORY:
+			assert_true(a->u.advisory.is_answer == b->u.advisory.is_answer && a->u.advisory.ctx == b->u.advisory.ctx);
+			assert_true(a->u.advisory.database == b->u.advisory.database && a->u.advisory.position == b->u.advisory.position);
+			assert_int_equal(a->u.advisory.n, b->u.advisory.n);
+			for (uint32_t i = 0; i < a->u.advisory.n; i++)
+			{
+				const struct wire_advisory_lock *x = &a->u.advisory.lock[i];
+				const struct wire_advisory_lock *y = &b->u.advisory.lock[i];
+
+				assert_true(x->key == y->key && x->is_pair == y->is_pair && x->exclusive == y->exclusive && x->granted == y->granted);
+			}
+			break;
 		case WIRE_LOAN:
 			assert_true(a->u.loan.what == b->u.loan.what && a->u.loan.at_end == b->u.loan.at_end);
 			assert_true(a->u.loan.ctx == b->u.loan.ctx && a->u.loan.index == b->u.loan.index);
@@ -646,7 +658,7 @@ test_msg_bad_fields(void **state)
 	REFUSED_WITH(3, 0);			/* type */
 	REFUSED_WITH(3, RAFT_MSG_COMMIT_IF + 1);
 	REFUSED_WITH(3, WIRE_PROPOSE - 1);
-	REFUSED_WITH(3, WIRE_LEASE + 1);
+	REFUSED_WITH(3, WIRE_ADVISORY + 1);
 	REFUSED_WITH(4, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(5, RAFT_MAX_MEMBERS + 1);
 	REFUSED_WITH(6, 1);
@@ -807,7 +819,7 @@ test_msg_limits(void **state)
 	m.to = RAFT_MAX_MEMBERS + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	m.to = 0;
-	m.type = WIRE_LEASE + 1;
+	m.type = WIRE_ADVISORY + 1;
 	assert_int_equal(wire_msg_encode(&m, frame, WIRE_MAX_FRAME), 0);
 	free(frame);
 	free(data);

@@ -314,6 +314,12 @@ mtm_database_loan(int from, const struct wire_loan *loan)
 	mtm_loan_receive(from, loan);
 }
 
+void
+mtm_database_advisory(struct order *order, int from, const struct wire_advisory *advisory)
+{
+	mtm_peer_advisory_receive(order, from, advisory);
+}
+
 /* ---- transactions that are tried ---- */
 
 void
@@ -546,6 +552,7 @@ void
 mtm_database_lock_alone(void)
 {
 	mtm_lockers_let_workers_pass();
+	mtm_autovacuum_clear_waits();
 }
 
 void
@@ -613,6 +620,7 @@ mtm_database_tick(struct order *order, uint64 now_ms)
 	serve_trials(order, now_ms);
 	mtm_launcher_tick(now_ms);
 	mtm_loans_send(order, now_ms);
+	mtm_peer_advisory_send(order);
 	read_history(order, now_ms);
 }
 

@@ -107,6 +107,11 @@ mtm_database_loan(int from, const struct wire_loan *loan)
 }
 
 void
+mtm_database_advisory(struct order *order, int from, const struct wire_advisory *advisory)
+{
+}
+
+void
 mtm_database_trial(struct order *order, int from, const struct wire_trial *trial)
 {
 }

@@ -107,10 +107,9 @@ my $s = $c->relaxed_session(1);
 my $pid = $s->query('SELECT pg_backend_pid()');
 my $update = 'UPDATE own SET v = 100 WHERE id = 1';
 $s->query("SET statement_timeout = '500ms'");
-is($s->state($update), '57014', 'statement_timeout ends the wait');
-$s->query('RESET statement_timeout');
 $s->send($update);
-shows('waiting', 2, 'without it the session waits');
+ok(poll_until(sub { $c->query(1, "SELECT now() - wait_start > '1s' FROM mtm.waits WHERE pid = $pid") eq 't' }),
+	'the session waits beyond statement_timeout');
 $c->query(1, "SELECT pg_cancel_backend($pid)");
 is($s->received_state, '57014', 'until it is cancelled');
 $s->send($update);

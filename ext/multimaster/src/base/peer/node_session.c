@@ -25,6 +25,7 @@
 #include "access/xact.h"
 #include "catalog/pg_am.h"
 #include "catalog/pg_database.h"
+#include "libpq/libpq.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "replication/walsender.h"
@@ -40,6 +41,7 @@
 #include "base/node/node.h"
 #include "member_role.h"
 #include "node_session.h"
+#include "remote.h"
 
 /* Further sessions end at once, so that they do not use up the connections of clients */
 #define MAX_LINGERING	8
@@ -75,6 +77,8 @@ static const struct
 	/* a node that lags or has no leader must still answer */
 	{"multimaster.read_consistency", "local", true},
 };
+
+static const PQcommMethods *next_methods;
 
 static bool
 is_node(const Port *port)
@@ -130,6 +134,20 @@ borrow_slot_if_asked(const Port *port)
 	mtm_limit_reserved_connections(0);
 }
 
+/*
+ * Administrators' jobs terminate the sessions that pg_stat_activity shows as idle, but a node's session may hold its locks that way.
+ * PostgreSQL reports that state just before it flushes the message that asks for the next query.
+ */
+static int
+flush_and_hide_idle_state(void)
+{
+	const BackendState state = MyBEEntry != NULL ? MyBEEntry->st_state : STATE_UNDEFINED;
+
+	if (state == STATE_IDLE || state == STATE_IDLEINTRANSACTION || state == STATE_IDLEINTRANSACTION_ABORTED)
+		mtm_report_no_work();
+	return next_methods->flush();
+}
+
 void
 mtm_node_session_begin(const Port *port)
 {
@@ -139,7 +157,15 @@ mtm_node_session_begin(const Port *port)
 		return;
 	role = get_role_oid(port->user_name, false);
 	if (is_node(port))
+	{
+		static PQcommMethods methods;
+
 		borrow_slot_if_asked(port);
+		next_methods = PqCommMethods;
+		methods = *next_methods;
+		methods.flush = flush_and_hide_idle_state;
+		PqCommMethods = &methods;
+	}
 	/* Clients must not crowd out the other nodes.  One slot remains for an administrator. */
 	if (is_node(port) && !superuser_arg(role))
 		mtm_limit_reserved_connections(1);
@@ -273,6 +299,7 @@ mtm_node_session_init(void)
 	struct config_generic **all = mtm_guc_variables(&n);
 
 	mtm_member_role_init();
+	mtm_remote_init();
 	mtm_shared_area_add("multimaster idle sessions", sizeof(*n_lingering), 0, init_memory);
 	for (int i = 0; i < n; i++)
 	{

@@ -103,9 +103,10 @@ login_limit_ms(const MtmConnect *c)
 static void
 set_due(MtmConnect *c)
 {
-	uint64		limit = PQstatus(c->conn) == CONNECTION_STARTED ? ANSWER_LIMIT_MS : login_limit_ms(c);
+	const bool	answers = PQstatus(c->conn) != CONNECTION_STARTED;
+	const bool	last = c->at == c->addresses.n - 1 && (answers || !c->unresolved);
 
-	c->due_ms = c->patient && c->at == c->addresses.n - 1 ? PG_UINT64_MAX : c->since_ms + limit;
+	c->due_ms = c->patient && last ? PG_UINT64_MAX : c->since_ms + (answers ? login_limit_ms(c) : ANSWER_LIMIT_MS);
 }
 
 /* From the address at which it is on: the first to which an attempt can begin */
@@ -133,7 +134,13 @@ try_addresses(MtmConnect *c, uint64 now_ms)
 		c->conn = NULL;
 		c->borrows = false;
 	}
-	return MTM_CONNECT_FAILED;
+	if (!c->unresolved || c->answered)
+		return MTM_CONNECT_FAILED;
+	c->unresolved = false;
+	c->at = 0;
+	c->due_ms = now_ms;
+	c->lookup = mtm_lookup_start(c->conninfo);
+	return MTM_CONNECT_GOES_ON;
 }
 
 static MtmConnectState
@@ -151,8 +158,8 @@ try_next(MtmConnect *c, const char *why, int sqlstate, uint64 now_ms)
 	return try_addresses(c, now_ms);
 }
 
-void
-mtm_connect_start(MtmConnect *c, const char *conninfo, const char *name, bool patient, uint64 now_ms)
+static void
+reset(MtmConnect *c, const char *conninfo, const char *name, bool patient, uint64 now_ms)
 {
 	memset(c, 0, sizeof(*c));
 	strlcpy(c->conninfo, conninfo, sizeof(c->conninfo));
@@ -160,7 +167,21 @@ mtm_connect_start(MtmConnect *c, const char *conninfo, const char *name, bool pa
 	c->patient = patient;
 	c->since_ms = now_ms;
 	c->due_ms = now_ms;
+}
+
+void
+mtm_connect_start(MtmConnect *c, const char *conninfo, const char *name, bool patient, uint64 now_ms)
+{
+	reset(c, conninfo, name, patient, now_ms);
 	c->lookup = mtm_lookup_start(c->conninfo);
+}
+
+void
+mtm_connect_start_at(MtmConnect *c, const char *conninfo, const char *name, const MtmAddress *address, uint64 now_ms)
+{
+	reset(c, conninfo, name, true, now_ms);
+	c->unresolved = true;
+	c->addresses.list[c->addresses.n++] = *address;
 }
 
 static MtmConnectState
@@ -194,7 +215,7 @@ mtm_connect_poll(MtmConnect *c, bool ready, uint64 now_ms)
 	int			sqlstate;
 
 	if (c->conn == NULL)
-		return see_lookup(c, now_ms);
+		return c->unresolved ? try_addresses(c, now_ms) : see_lookup(c, now_ms);
 	if (!ready)
 	{
 		const MtmAddress *address = &c->addresses.list[c->at];

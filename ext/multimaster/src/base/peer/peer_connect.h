@@ -34,6 +34,7 @@ typedef struct MtmConnect
 	char		name[32];		/* application_name */
 	NameData	dbname;			/* if set before the first poll, it replaces the one in conninfo */
 	bool		patient;		/* the last address has as long as the caller waits */
+	bool		unresolved;		/* the one address was given, and the names are looked up only if it fails */
 	MtmLookup  *lookup;
 	MtmAddresses addresses;
 	int			at;				/* being tried */
@@ -49,6 +50,8 @@ typedef struct MtmConnect
 
 extern void mtm_connect_start(MtmConnect *c, const char *conninfo, const char *name, bool patient,
 							  uint64 now_ms);
+/* Instead of that, for a patient caller who knows an address to which the connection string has led */
+extern void mtm_connect_start_at(MtmConnect *c, const char *conninfo, const char *name, const MtmAddress *address, uint64 now_ms);
 /* ready: one of the events came */
 extern MtmConnectState mtm_connect_poll(MtmConnect *c, bool ready, uint64 now_ms);
 /* Give up; nothing to do after DONE or FAILED */

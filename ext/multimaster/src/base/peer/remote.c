@@ -66,6 +66,16 @@ typedef struct Refusals
 
 static Refusals refusals[MTM_MAX_NODES + 1];
 
+/* R7: where the latest link to a member has led */
+typedef struct LinkAddress
+{
+	char		conninfo[MTM_CONNINFO_MAX];
+	MtmAddress	address;
+} LinkAddress;
+
+/* In shared memory, under status_lock; NULL if the library was not preloaded */
+static LinkAddress *links = NULL;
+
 /* R2.  Probes begin after a third of it. */
 static int	silence_ms = MAX_SILENCE_MS;
 
@@ -88,10 +98,54 @@ one_line(const char *message)
 }
 
 static void
+init_memory(void *memory)
+{
+	links = memory;
+}
+
+void
+mtm_remote_init(void)
+{
+	mtm_shared_area_add("multimaster link addresses", (MTM_MAX_NODES + 1) * sizeof(*links), 0, init_memory);
+}
+
+void
+mtm_remote_note_link(int member, const MtmConnect *attempt)
+{
+	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
+	strlcpy(links[member].conninfo, attempt->conninfo, sizeof(links[member].conninfo));
+	links[member].address = attempt->addresses.list[attempt->at];
+	LWLockRelease(mtm_shared->status_lock);
+}
+
+/* R7.  Once the link is down, another server may get its address. */
+static bool
+find_link(const char *conninfo, MtmAddress *address)
+{
+	bool		found = false;
+
+	if (links == NULL)
+		return false;
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	for (int id = 1; id <= MTM_MAX_NODES && !found; id++)
+	{
+		found = id != mtm_shared->my_id && mtm_shared->member[id].connected && strcmp(links[id].conninfo, conninfo) == 0;
+		*address = links[id].address;
+	}
+	LWLockRelease(mtm_shared->status_lock);
+	return found;
+}
+
+static void
 start_attempt(MtmRemote *remote)
 {
+	MtmAddress	address;
+
 	Assert(!remote->attempting);
-	mtm_connect_start(&remote->attempt, remote->conninfo, "multimaster", true, mtm_lease_clock_ms());
+	if (find_link(remote->conninfo, &address))
+		mtm_connect_start_at(&remote->attempt, remote->conninfo, "multimaster", &address, mtm_lease_clock_ms());
+	else
+		mtm_connect_start(&remote->attempt, remote->conninfo, "multimaster", true, mtm_lease_clock_ms());
 	remote->attempt.dbname = remote->dbname;
 	remote->attempting = true;
 }

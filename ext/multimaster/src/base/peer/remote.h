@@ -14,6 +14,7 @@
  *	   not replicated.  A session by connection string connects to the database in it, which for a member is the home.
  * R6. A member can be online and yet closed to new sessions: it is in a smart shutdown, or has
  *	   had no slot for a while.  Statements that can do without a node that is down do without this one too.
+ * R7. A session to a connected member goes to the address of the link, so that it needs no name server.
  *
  *-------------------------------------------------------------------------
  */
@@ -83,6 +84,11 @@ extern char *mtm_remote_answer(MtmRemote *remote, char **error);
 extern bool mtm_remote_next(MtmRemote *remote, char **error);
 /* The result that was received last, or NULL.  It belongs to the session. */
 extern const PGresult *mtm_remote_result(const MtmRemote *remote);
+
+/* R7: the link to that member has just been made by this attempt */
+struct MtmConnect;
+extern void mtm_remote_note_link(int member, const struct MtmConnect *attempt);
+extern void mtm_remote_init(void);
 
 /* access.c: after a failure to connect, ERROR if the current database is closed to the nodes, so that retries are useless */
 extern void mtm_remote_check_access(int member);

@@ -16,7 +16,7 @@
 
 #include "shared_area.h"
 
-#define MAX_AREAS	96
+#define MAX_AREAS	128
 
 static struct
 {

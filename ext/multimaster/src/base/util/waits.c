@@ -21,6 +21,7 @@
 #include "access/xact.h"
 #include "miscadmin.h"
 #include "storage/procsignal.h"
+#include "utils/backend_status.h"
 #include "utils/timeout.h"
 #include "utils/timestamp.h"
 
@@ -278,21 +279,30 @@ mtm_sleep(long ms, const MtmWaitFor *what)
 	return woken;
 }
 
+void
+mtm_report_no_work(void)
+{
+	pgstat_report_activity(STATE_UNDEFINED, NULL);
+}
+
 /* ---- statement_timeout during a commit ---- */
 
 void
 mtm_statement_timer_resume(void)
 {
+	static LocalTransactionId timed = InvalidLocalTransactionId;
+	static int64 ran_ms;
+
 	/* in a procedure that commits, it is still running */
 	if (MyBackendType != B_BACKEND || StatementTimeout <= 0 || get_timeout_active(STATEMENT_TIMEOUT) ||
 		get_timeout_start_time(STATEMENT_TIMEOUT) < GetCurrentTransactionStartTimestamp())
 		return;
+	/* each attempt gets the same time */
+	if (timed != mtm_proc_lxid(MyProc))
+		ran_ms = TimestampDifferenceMilliseconds(GetCurrentTransactionStartTimestamp(), GetCurrentTimestamp());
+	timed = mtm_proc_lxid(MyProc);
 	timer_resumed = true;
-	/* Slow deferred triggers or a late Sync message can use up the time.  One server would still commit. */
-	if (get_timeout_finish_time(STATEMENT_TIMEOUT) <= GetCurrentTimestamp())
-		enable_timeout_after(STATEMENT_TIMEOUT, StatementTimeout);
-	else
-		enable_timeout_at(STATEMENT_TIMEOUT, get_timeout_finish_time(STATEMENT_TIMEOUT));
+	enable_timeout_after(STATEMENT_TIMEOUT, (int) Min(StatementTimeout + 2 * ran_ms, PG_INT32_MAX));
 }
 
 void

@@ -95,9 +95,13 @@ extern const char *mtm_wait_name(MtmWait event);
 /* The wait_event_info, for event loops and file I/O */
 extern uint32 mtm_wait_event(MtmWait event);
 
+/* A worker has no state in pg_stat_activity until its next task, so that jobs which end idle clients leave it alone */
+extern void mtm_report_no_work(void);
+
 /*
- * PostgreSQL stops the timer of statement_timeout before it commits.  These let it run on for as long as the
- * transaction can still be rolled back.  After stopping it, the caller checks for interrupts.
+ * PostgreSQL stops the timer of statement_timeout before it commits, but that is when the other nodes execute a
+ * transaction's DDL, with its tables locked.  These limit that to the timeout plus twice the time that the whole
+ * transaction has taken here.  After stopping the timer, the caller checks for interrupts.
  */
 extern void mtm_statement_timer_resume(void);
 extern void mtm_statement_timer_stop(void);

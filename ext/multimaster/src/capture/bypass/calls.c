@@ -158,22 +158,6 @@ our_import_collations(PG_FUNCTION_ARGS)
 	return result;
 }
 
-#ifdef F_PG_RESTORE_RELATION_STATS
-static Datum
-our_restore_relation_stats(PG_FUNCTION_ARGS)
-{
-	mtm_unseen_allow_statistics();
-	return pg_restore_relation_stats(fcinfo);
-}
-
-static Datum
-our_clear_relation_stats(PG_FUNCTION_ARGS)
-{
-	mtm_unseen_allow_statistics();
-	return pg_clear_relation_stats(fcinfo);
-}
-#endif
-
 /* ---- writes of large objects below the functions that capture them ---- */
 
 static void
@@ -214,8 +198,4 @@ mtm_calls_init(void)
 	mtm_redirect_add((pg_funcptr_t) inv_truncate, (pg_funcptr_t) our_inv_truncate);
 	mtm_redirect_add((pg_funcptr_t) lo_write, (pg_funcptr_t) our_lo_write);
 	mtm_patch_builtin(F_PG_IMPORT_SYSTEM_COLLATIONS, pg_import_system_collations, our_import_collations);
-#ifdef F_PG_RESTORE_RELATION_STATS
-	mtm_patch_builtin(F_PG_RESTORE_RELATION_STATS, pg_restore_relation_stats, our_restore_relation_stats);
-	mtm_patch_builtin(F_PG_CLEAR_RELATION_STATS, pg_clear_relation_stats, our_clear_relation_stats);
-#endif
 }

@@ -571,7 +571,7 @@ process(MtmUtility *call)
 	{
 		rule->run(call, &scope);
 		if (IsA(stmt, VacuumStmt))
-			mtm_analyze_note((VacuumStmt *) stmt);
+			(void) mtm_analyze_note((VacuumStmt *) stmt);
 		if (rule->defines && mtm_writeset_size() > mark)
 		{
 			require_agreement();

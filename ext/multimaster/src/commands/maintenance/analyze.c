@@ -43,16 +43,18 @@ static Oid	current = InvalidOid;	/* the builder goes through the queue in the or
 static List *locked = NIL;		/* that table and its descendants */
 static const volatile bool *builder_wanted;
 
-void
+bool
 mtm_analyze_note(const VacuumStmt *stmt)
 {
+	List	   *tables;
 	ListCell   *lc;
 
 	if (mtm_maintenance_on != MTM_MAINTENANCE_ALL || !mtm_objects_stay_since(ANALYZE_SINCE))
-		return;
+		return false;
 	/* VACUUM leaves no snapshot, but storing a long value needs one */
 	PushActiveSnapshot(GetTransactionSnapshot());
-	foreach(lc, mtm_parts_analyzed(stmt))
+	tables = mtm_parts_analyzed(stmt);
+	foreach(lc, tables)
 	{
 		const VacuumRelation *table = lfirst(lc);
 		Relation	queue = table_open(get_relname_relid("analyze_queue", get_namespace_oid(MTM_EXTENSION_SCHEMA, false)), RowExclusiveLock);
@@ -73,6 +75,7 @@ mtm_analyze_note(const VacuumStmt *stmt)
 		mtm_worker_wake_at_commit();
 	}
 	PopActiveSnapshot();
+	return tables != NIL;
 }
 
 /* Runs a query in a transaction of its own.  Returns the values of all its rows, in the caller's context. */
@@ -222,7 +225,7 @@ mtm_analyze_step(const volatile bool *wanted)
 	MemoryContextSwitchTo(context);
 	if (served != NULL)			/* A1 */
 		(void) run(psprintf("DELETE FROM %s", served));
-	pgstat_report_activity(STATE_IDLE, NULL);
+	mtm_report_no_work();
 	retry_ms = served != NULL ? RETRY_MIN_MS : goes_on ? retry_ms : Min(2 * retry_ms, RETRY_MAX_MS);
 	if (goes_on || run("SELECT 1 FROM mtm.analyze_queue LIMIT 1") != NIL)
 		return goes_on ? 0 : retry_ms;

@@ -183,6 +183,9 @@ extern ErrorData *mtm_worker_recover(void);
 /* analyze.c: one step, which leaks into the current context.  Returns the ms until the next, or -1 if there is no work. */
 extern long mtm_analyze_step(const volatile bool *wanted);
 
+/* restored_statistics.c */
+extern void mtm_restored_statistics_init(void);
+
 /* ---- others.c ---- */
 
 /*

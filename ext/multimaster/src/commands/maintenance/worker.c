@@ -368,11 +368,13 @@ work_off(void)
 		pgstat_report_activity(STATE_RUNNING, psprintf("%s %s", build.what, build.name));
 		MemoryContextSwitchTo(build_context);
 		me->resumable = strcmp(build.what, MTM_BUILD_STATEMENT) != 0;
+		mtm_locker_set_building(true);
 		done = try_build(&build);
+		mtm_locker_set_building(false);
 		yielded = me->yields;
 		me->resumable = me->yields = false;
 		pgstat_report_stat(true);
-		pgstat_report_activity(STATE_IDLE, NULL);
+		mtm_report_no_work();
 		MemoryContextSwitchTo(TopMemoryContext);
 		if (!done && !yielded)
 			(void) mtm_background_sleep(Min(RETRY_MIN_MS * build.attempts, RETRY_MAX_MS), MTM_WAIT_RETRY);
@@ -563,6 +565,7 @@ init_memory(void *memory)
 void
 mtm_build_init(void)
 {
+	mtm_restored_statistics_init();
 	mtm_maintenance_init();
 	mtm_index_writers_init();
 	mtm_shared_area_add("multimaster builds", 0, sizeof(Builder), init_memory);

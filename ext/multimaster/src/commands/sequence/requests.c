@@ -426,7 +426,7 @@ serve(void)
 	if (n == BATCH_REQUESTS)
 		(void) pg_atomic_fetch_add_u64(&shared->asked, 1);
 	pgstat_report_stat(true);
-	pgstat_report_activity(STATE_IDLE, NULL);
+	mtm_report_no_work();
 }
 
 /* Requests that an earlier process had taken */

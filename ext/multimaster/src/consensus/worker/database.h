@@ -55,6 +55,7 @@ extern void mtm_database_read_done(struct order *order, uint64 ctx, bool ok, uin
 extern void mtm_database_fence_done(uint64 ctx, bool ok, uint64 index);
 extern void mtm_database_lock_reply(const struct wire_locks *m);
 extern void mtm_database_loan(int from, const struct wire_loan *loan);
+extern void mtm_database_advisory(struct order *order, int from, const struct wire_advisory *advisory);
 extern void mtm_database_read_lease(const struct order_lease *lease);
 extern void mtm_database_trial(struct order *order, int from, const struct wire_trial *trial);
 
@@ -74,7 +75,7 @@ extern uint64 mtm_database_next_due(void);
 extern void mtm_database_read(struct order *order, uint64 now_ms, bool stopped);
 /* Send requests for locks and fences, and watch the lease.  If stopped, order may be NULL. */
 extern void mtm_database_lock(struct order *order, uint64 now_ms, bool stopped);
-/* Called instead in an asynchronous cluster, where it only lets the applier's parallel workers pass the lockers */
+/* Called instead in an asynchronous cluster, where it only ends lock waits that cannot end themselves */
 extern void mtm_database_lock_alone(void);
 
 /* Follow what is applied and what of it is on disk; call in every turn of the loop */

@@ -375,6 +375,7 @@ go_on_connecting(int id, bool ready, uint64 now_ms)
 			set_changed = true;
 			break;
 		case MTM_CONNECT_DONE:
+			mtm_remote_note_link(id, &l->connect);
 			l->conn = l->connect.conn;
 			l->connect.conn = NULL;
 			start_link(id, now_ms);

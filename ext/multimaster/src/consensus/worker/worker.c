@@ -346,6 +346,12 @@ op_loan(void *arg, uint8_t from, const struct wire_loan *loan)
 }
 
 static void
+op_advisory(void *arg, uint8_t from, const struct wire_advisory *advisory)
+{
+	mtm_database_advisory(order, from, advisory);
+}
+
+static void
 op_lease(void *arg, const struct order_lease *lease)
 {
 	mtm_database_read_lease(lease);
@@ -377,6 +383,7 @@ static const struct order_ops ops = {
 	.changed = op_changed,
 	.trial = op_trial,
 	.loan = op_loan,
+	.advisory = op_advisory,
 	.lease = op_lease,
 	.locks = op_locks
 };

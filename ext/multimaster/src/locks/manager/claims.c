@@ -99,8 +99,8 @@ poll_claim(lock_handle handle)
 }
 
 /* For an advisory lock, the key that the user has given */
-static uint64
-shown_key(const struct lock_claim *claim)
+uint64
+mtm_claim_shown_key(const struct lock_claim *claim)
 {
 	return claim->key - (lock_space_is_leased(claim->space) ? mtm_db_key_of(claim->database, 0) : 0);
 }
@@ -108,7 +108,7 @@ shown_key(const struct lock_claim *claim)
 char *
 mtm_claim_key_text(const struct lock_claim *claim)
 {
-	const uint64 key = shown_key(claim);
+	const uint64 key = mtm_claim_shown_key(claim);
 
 	if (claim->space == LOCK_SPACE_ADVISORY_PAIR)
 		return psprintf("%d,%d", (int32) (key >> 32), (int32) key);
@@ -122,7 +122,7 @@ mtm_claim_tag(const struct lock_claim *claim)
 	LOCALLOCKTAG tag = {.mode = claim->mode == CERT_UPDATE ? ExclusiveLock : ShareLock};
 
 	if (lock_space_is_leased(claim->space))
-		SET_LOCKTAG_ADVISORY(tag.lock, MyDatabaseId, (uint32) (shown_key(claim) >> 32), (uint32) shown_key(claim),
+		SET_LOCKTAG_ADVISORY(tag.lock, MyDatabaseId, (uint32) (mtm_claim_shown_key(claim) >> 32), (uint32) mtm_claim_shown_key(claim),
 							 claim->space == LOCK_SPACE_ADVISORY ? 1 : 2);
 	else if (claim->space != LOCK_SPACE_TABLES)
 	{

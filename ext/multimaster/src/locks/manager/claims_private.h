@@ -25,6 +25,14 @@ extern MtmClaims mtm_claims;
 extern bool mtm_advisory_is_cluster_wide(void);
 /* LOCK_SKIP: what came with this session's last refusal */
 extern void mtm_claims_taken_keys(struct lock_keys *keys);
+/* The key of an advisory lock, as its session gave it */
+extern uint64 mtm_claim_shown_key(const struct lock_claim *claim);
+/*
+ * peer_advisory.c: replaces *page by the node's next advisory locks in the current database.  Its position must be 0 at
+ * first, and is 0 again after the last.  Returns false if that node or this one is not online.
+ */
+extern bool mtm_peer_advisory_ask(int node, struct wire_advisory *page);
+extern void mtm_peer_advisory_init(void);
 /* How PostgreSQL would name the lock */
 extern LOCALLOCKTAG mtm_claim_tag(const struct lock_claim *claim);
 
@@ -38,6 +46,7 @@ typedef struct MtmLocker
 	bool		has_tables;		/* a session with cluster-wide table locks */
 	bool		defers;			/* lockers.c, L5 */
 	bool		admits_reads;	/* L6 */
+	bool		builds;			/* mtm_locker_set_building() */
 	bool		yields;			/* mtm_locker_set_yielding() */
 
 	/* The table lock that it is requesting, if relid is valid */
@@ -54,7 +63,7 @@ typedef struct MtmLocker
 } MtmLocker;
 
 extern MtmLocker mtm_locker_of(const PGPROC *proc);
-/* Is there a proxy, a holder of or request for a table lock, or a wait for builders? */
+/* Is there a proxy, a holder of or request for a table lock, a busy builder, or a wait for builders? */
 extern bool mtm_lockers_are_active(void);
 extern bool mtm_locker_is_applier(const PGPROC *proc);
 /* Of the modes in which a process has a lock, those that other sessions can never pass */

@@ -209,6 +209,7 @@ mtm_local_waits_tick(uint64 now_ms)
 		return false;
 	tick_due_ms = now_ms + TICK_MS;
 	mtm_lockers_let_workers_pass();
+	mtm_autovacuum_clear_waits();
 	shared_sessions = find_shared_sessions();
 	for (PGPROC *proc = ProcGlobal->allProcs; proc < ProcGlobal->allProcs + MaxBackends; proc++)
 	{

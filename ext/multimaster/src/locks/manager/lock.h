@@ -13,6 +13,8 @@
  *	 claims_worker.c	... their messages; claims_view.c: mtm.locks
  *	 lockers.c		for whom a process holds its locks, and who may pass them
  *	 local_waits.c	this node's part of the deadlock check
+ *	 autovacuum.c	cancels a vacuum that blocks another node
+ *	 peer_advisory.c	lists the advisory locks of other nodes
  *	 pg_locks.c		additions to pg_locks and pg_blocking_pids()
  *	 row_claims.c	a transaction's claims on rows
  *	 advisory.c		advisory locks
@@ -294,6 +296,8 @@ typedef enum MtmLockerRole
 
 /* node and owner name that session */
 extern void mtm_locker_set_role(MtmLockerRole role, int node, int owner);
+/* Whether this builder has a task, so that the consensus worker watches its waits.  Raises no error. */
+extern void mtm_locker_set_building(bool builds);
 /* Whether this session has cluster-wide table locks.  Raises no error. */
 extern void mtm_locker_set_holder(bool has_tables);
 /* Whether appliers may pass those of its table locks that are not in use yet.  Raises no error. */
@@ -350,6 +354,23 @@ extern bool mtm_locker_is_passable(int pid);
 
 /* A wait for another node is shown as a lock wait after this time */
 #define MTM_SHOW_WAIT_MS	50
+
+/* ---- vacuums that block another node (autovacuum.c) ---- */
+
+/* If so, a vacuum against wraparound is no longer canceled.  Needs no database. */
+extern bool mtm_is_near_wraparound(void);
+/* Cancels that process if it is an autovacuum worker that has to yield, and returns whether it is */
+extern bool mtm_autovacuum_cancel(const PGPROC *proc);
+/* Does that to the holders of a lock before it is requested, and waits briefly for them to end */
+extern void mtm_autovacuum_clear(const LOCKTAG *tag, LOCKMODE mode);
+/* The consensus worker does it for the processes that are already waiting */
+extern void mtm_autovacuum_clear_waits(void);
+
+/* ---- advisory locks of other nodes (peer_advisory.c) ---- */
+
+/* In the consensus worker: a question or an answer has arrived; and sends the questions of this node's sessions */
+extern void mtm_peer_advisory_receive(struct order *order, int from, const struct wire_advisory *message);
+extern void mtm_peer_advisory_send(struct order *order);
 
 /* ---- locks of transactions whose outcome is unknown (in_doubt.c) ---- */
 

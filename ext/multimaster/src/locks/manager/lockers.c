@@ -85,7 +85,7 @@ is_passable(const MtmLocker *locker)
 static bool
 is_active(const MtmLocker *locker)
 {
-	return is_passable(locker) || locker->builders != 0 || locker->has_tables;
+	return is_passable(locker) || locker->builders != 0 || locker->has_tables || locker->builds;
 }
 
 static void
@@ -137,6 +137,13 @@ mtm_locker_set_holder(bool has_tables)
 }
 
 void
+mtm_locker_set_building(bool builds)
+{
+	me.builds = builds;
+	publish();
+}
+
+void
 mtm_locker_set_deferring(bool defers)
 {
 	if (defers == me.defers)
@@ -170,7 +177,7 @@ mtm_locker_is_awaited(const List *relids)
 	{
 		const LOCK *lock = proc->waitLock;
 
-		if (proc != MyProc && proc->databaseId == MyDatabaseId &&
+		if (proc != MyProc && proc->databaseId == MyDatabaseId && (lock == NULL || lock->tag.locktag_type == LOCKTAG_RELATION) &&
 			list_member_oid(relids, lock != NULL ? lock->tag.locktag_field2 : shared->locker[proc - ProcGlobal->allProcs].relid))
 			return true;
 	}
@@ -259,7 +266,7 @@ mtm_locker_reset(void)
 	me = (MtmLocker)
 	{
 		.role = me.role,.node = me.node,.owner = me.owner,.has_tables = me.has_tables,.defers = me.defers,
-			.admits_reads = me.admits_reads,.wait_number = me.wait_number
+			.admits_reads = me.admits_reads,.builds = me.builds,.wait_number = me.wait_number
 	};
 	publish();
 }

@@ -85,8 +85,18 @@ waits_for_other_nodes(void)
 	return rows;
 }
 
+static char **
+make_advisory_row(const struct wire_advisory_lock *lock)
+{
+	LOCALLOCKTAG id = {.mode = lock->exclusive ? ExclusiveLock : ShareLock};
+
+	SET_LOCKTAG_ADVISORY(id.lock, MyDatabaseId, (uint32) (lock->key >> 32), (uint32) lock->key, lock->is_pair ? 2 : 1);
+	return make_row(&id, lock->granted);
+}
+
+/* A node of release 1.8 or earlier can only be asked in a session */
 static List *
-advisory_locks_of(const MtmMemberStatus *member)
+advisory_locks_by_query(const MtmMemberStatus *member)
 {
 	char	   *next = mtm_claims_ask_peer(member,
 										   "SELECT string_agg(concat_ws(' ', '', mode, granted::int, key), '') "
@@ -95,21 +105,34 @@ advisory_locks_of(const MtmMemberStatus *member)
 
 	for (const char *previous = NULL; next != previous && *next == ' ';)
 	{
-		struct lock_claim claim = {.space = LOCK_SPACE_ADVISORY};
-		LOCALLOCKTAG id;
-		bool		granted;
+		struct wire_advisory_lock lock;
 
 		previous = next;
-		claim.mode = strtol(next, &next, 10);
-		granted = strtol(next, &next, 10) != 0;
-		claim.key = strtoi64(next, &next, 10);
-		if (*next == ',')
-		{
-			claim.space = LOCK_SPACE_ADVISORY_PAIR;
-			claim.key = claim.key << 32 | (uint32) strtol(next + 1, &next, 10);
-		}
-		id = mtm_claim_tag(&claim);
-		rows = lappend(rows, make_row(&id, granted));
+		lock.exclusive = strtol(next, &next, 10) == CERT_UPDATE;
+		lock.granted = strtol(next, &next, 10) != 0;
+		lock.key = strtoi64(next, &next, 10);
+		lock.is_pair = *next == ',';
+		if (lock.is_pair)
+			lock.key = lock.key << 32 | (uint32) strtol(next + 1, &next, 10);
+		rows = lappend(rows, make_advisory_row(&lock));
+	}
+	return rows;
+}
+
+static List *
+advisory_locks_of(const MtmMemberStatus *member)
+{
+	struct wire_advisory page = {0};
+	List	   *rows = NIL;
+
+	if (!wire_knows(wire_version_of(member->product_version), WIRE_ADVISORY))
+		return advisory_locks_by_query(member);
+	while (mtm_peer_advisory_ask(member->id, &page))
+	{
+		for (uint32 i = 0; i < page.n; i++)
+			rows = lappend(rows, make_advisory_row(&page.lock[i]));
+		if (page.position == 0)
+			break;
 	}
 	return rows;
 }
@@ -183,6 +206,7 @@ blocking_pids(PG_FUNCTION_ARGS)
 void
 mtm_pg_locks_init(void)
 {
+	mtm_peer_advisory_init();
 	mtm_patch_builtin(F_PG_LOCK_STATUS, pg_lock_status, lock_status);
 	mtm_patch_builtin(F_PG_BLOCKING_PIDS, pg_blocking_pids, blocking_pids);
 }

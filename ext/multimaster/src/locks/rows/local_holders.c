@@ -7,6 +7,9 @@
  * for that session, the claim would block requests of other nodes that are compatible with the holder, such as
  * foreign key checks.  A single server lets those pass.
  *
+ * Waiters keep their order as in heap_lock_tuple(): by the tuple lock, which is held until the row itself is locked.
+ * A session that already has a lock on the row skips that queue, since its head may be waiting for this session.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -14,10 +17,12 @@
 #include "access/htup_details.h"
 #include "access/multixact.h"
 #include "access/xact.h"
+#include "miscadmin.h"
 #include "storage/bufmgr.h"
 #include "storage/lmgr.h"
 #include "storage/procarray.h"
 
+#include "base/compat/locks.h"
 #include "core/certify/certify.h"
 #include "row_wait.h"
 
@@ -29,6 +34,9 @@ static const LockTupleMode member_modes[] = {
 	[MultiXactStatusNoKeyUpdate] = LockTupleNoKeyExclusive,
 	[MultiXactStatusUpdate] = LockTupleExclusive
 };
+
+/* This session's place in a queue.  An error releases it, so the lock may be gone. */
+static LOCALLOCKTAG queued = {.mode = NoLock};
 
 /* If xmax is a single transaction */
 static LockTupleMode
@@ -49,7 +57,7 @@ is_weaker_blocker(TransactionId xid, LockTupleMode held, LockTupleMode wanted)
 }
 
 static TransactionId
-find_weaker_blocker(BufferHeapTupleTableSlot *row, LockTupleMode wanted)
+find_weaker_blocker(BufferHeapTupleTableSlot *row, LockTupleMode wanted, bool *is_holder)
 {
 	HeapTupleHeader header = row->base.tuple->t_data;
 	TransactionId blocker = InvalidTransactionId;
@@ -67,6 +75,7 @@ find_weaker_blocker(BufferHeapTupleTableSlot *row, LockTupleMode wanted)
 		{
 			if (is_weaker_blocker(members[i].xid, member_modes[members[i].status], wanted))
 				blocker = members[i].xid;
+			*is_holder |= TransactionIdIsCurrentTransactionId(members[i].xid);
 		}
 	}
 	else if (!(header->t_infomask & HEAP_XMAX_INVALID) && is_weaker_blocker(xmax, mode_of_xmax(header), wanted))
@@ -76,11 +85,31 @@ find_weaker_blocker(BufferHeapTupleTableSlot *row, LockTupleMode wanted)
 }
 
 void
+mtm_leave_row_queue(void)
+{
+	if (queued.mode != NoLock && mtm_lock_held_by_me(&queued.lock, queued.mode))
+		(void) LockRelease(&queued.lock, queued.mode, false);
+	queued.mode = NoLock;
+}
+
+void
 mtm_wait_for_weaker_holders(Relation relation, TupleTableSlot *row, LockTupleMode mode)
 {
 	TransactionId blocker;
+	bool		is_holder = false;
 
 	Assert(TTS_IS_BUFFERTUPLE(row));
-	while (mode > LockTupleShare && TransactionIdIsValid(blocker = find_weaker_blocker((BufferHeapTupleTableSlot *) row, mode)))
-		XactLockTableWait(blocker, relation, &row->tts_tid, XLTW_Lock);
+	mtm_leave_row_queue();
+	while (mode > LockTupleShare && TransactionIdIsValid(blocker = find_weaker_blocker((BufferHeapTupleTableSlot *) row, mode, &is_holder)))
+	{
+		if (is_holder || queued.mode != NoLock)
+		{
+			XactLockTableWait(blocker, relation, &row->tts_tid, XLTW_Lock);
+			continue;
+		}
+		SET_LOCKTAG_TUPLE(queued.lock, MyDatabaseId, RelationGetRelid(relation), ItemPointerGetBlockNumber(&row->tts_tid),
+						  ItemPointerGetOffsetNumber(&row->tts_tid));
+		queued.mode = mode == LockTupleExclusive ? AccessExclusiveLock : ExclusiveLock;
+		(void) LockAcquire(&queued.lock, queued.mode, false, false);
+	}
 }

@@ -262,6 +262,7 @@ mtm_row_wait_for_writer(Relation relation, Snapshot dirty, TupleTableSlot *row)
 			mode = mtm_execution_conflict_mode(op.statement, relation);
 		mtm_wait_for_weaker_holders(relation, row, mode);
 		(void) lock_key(&op, key_of_row(op.rel, row), mode, LockWaitBlock);
+		mtm_leave_row_queue();
 	}
 	if (mode == LockTupleShare)
 		mtm_row_claims_truncate(op.n_claims);
@@ -308,6 +309,7 @@ void
 mtm_row_wait_finish(const MtmRowClaims *claims, TM_Result result)
 {
 	Assert(claims->before <= claims->if_updated);
+	mtm_leave_row_queue();
 	mtm_claim_done();
 	if (result != TM_Ok)
 		mtm_row_claims_truncate(result == TM_Updated ? claims->if_updated : claims->before);

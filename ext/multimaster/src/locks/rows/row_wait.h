@@ -75,6 +75,8 @@ extern LockTupleMode mtm_execution_conflict_mode(MemoryContext context, Relation
 
 /* row has just been fetched from its buffer (local_holders.c) */
 extern void mtm_wait_for_weaker_holders(Relation relation, TupleTableSlot *row, LockTupleMode mode);
+/* Afterwards, when the row is locked or no longer wanted */
+extern void mtm_leave_row_queue(void);
 
 /* Fetches the current row that has the same value as "row", if there is one (duplicate.c) */
 extern bool mtm_find_duplicate(Relation relation, const MtmUniqueKey *unique, TupleTableSlot *row, TupleTableSlot *found);

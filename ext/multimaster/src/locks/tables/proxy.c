@@ -144,6 +144,7 @@ acquire(const ProxyLock *wanted, const char *schema, uint64 index)
 	if (lock == NULL)
 		return 0;
 	mtm_locker_request(lock->request.tag.locktag_field2, lock->request.mode, true);
+	mtm_autovacuum_clear(&lock->request.tag, lock->request.mode);
 	if (!is_held(lock) && !mtm_table_lock_here(&lock->request, true))
 		return MTM_PROXY_BUSY;
 	MTM_POINT("proxy-locked");

@@ -284,7 +284,7 @@ mtm_apply_log(void)
 			mtm_early_sweep();
 			record_when_idle();
 			pgstat_report_stat(true);
-			pgstat_report_activity(STATE_IDLE, NULL);
+			mtm_report_no_work();
 			continue;
 		}
 		pgstat_report_activity(STATE_RUNNING, "applying");

@@ -249,7 +249,7 @@ apply_work(const MtmDelegation *work)
 	}
 	MTM_POINT("delegate-done");
 	return_turn();
-	pgstat_report_activity(STATE_IDLE, NULL);
+	mtm_report_no_work();
 }
 
 void
@@ -259,7 +259,7 @@ mtm_delegate_serve(void (*prepare) (void))
 
 	mtm_apply_begin_process();
 	MemoryContextSwitchTo(TopMemoryContext);
-	pgstat_report_activity(STATE_IDLE, NULL);
+	mtm_report_no_work();
 	do
 	{
 		MtmDelegation work;

@@ -537,7 +537,7 @@ mtm_trial_main(Datum arg)
 	mtm_early_begin_process(MTM_WORKER_TRIAL);
 	for (;;)
 	{
-		pgstat_report_activity(STATE_IDLE, NULL);
+		mtm_report_no_work();
 		my_slot = mtm_trial_next();
 		if (my_slot == NULL)
 			break;

@@ -108,7 +108,7 @@ await_task(void)
 			pgstat_report_stat(true);
 			mtm_entries_close();
 		}
-		pgstat_report_activity(STATE_IDLE, NULL);
+		mtm_report_no_work();
 		if (stays)
 			stays = mtm_launcher_idle(HOUSEKEEPING_MS);
 		else

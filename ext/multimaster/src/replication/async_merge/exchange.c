@@ -559,6 +559,7 @@ serve_peer(MtmPeer *peer, bool ready)
 					peer->due_ms = now_ms() + RETRY_MS;
 					break;
 				case MTM_CONNECT_DONE:
+					mtm_remote_note_link(peer->id, &peer->connect);
 					peer->conn = peer->connect.conn;
 					peer->connect.conn = NULL;
 					ask(peer);
@@ -919,7 +920,7 @@ mtm_exchange(void)
 		serve_resume();
 		if (sockets_changed)
 			set = make_wait_set(set);
-		pgstat_report_activity(STATE_IDLE, NULL);
+		mtm_report_no_work();
 		n = WaitEventSetWait(set, time_to_wait(), events, lengthof(events), mtm_wait_event(MTM_WAIT_IDLE));
 		ResetLatch(MyLatch);
 		CHECK_FOR_INTERRUPTS();

@@ -25,7 +25,7 @@
  *			applier, which is reported loudly.
  *	 one that extends a file, and the like	waited for: it is short
  *	 a table lock of another node		passed, with all that wait for it (locks/manager/lockers.c)
- *	 autovacuum							cancelled
+ *	 autovacuum							canceled (locks/manager/autovacuum.c)
  *	 VACUUM FULL, CLUSTER, REINDEX		waited for while it works; doomed when it has
  *			waited for a lock itself for multimaster.max_apply_delay
  *	 a prepared transaction				passed for a concurrent statement
@@ -264,10 +264,8 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 	}
 	if (proc->statusFlags & PROC_IS_AUTOVACUUM)
 	{
-		/* core has cancelled it at once unless it works against wraparound */
-		if (waited_ms >= ((proc->statusFlags & PROC_VACUUM_FOR_WRAPAROUND) ? mtm_max_apply_delay
-						  : LOOK_AGAIN_MAX_MS))
-			(void) kill(proc->pid, SIGINT);
+		if (!mtm_autovacuum_cancel(proc))
+			report_blocker(proc->pid, "a vacuum that this node needs to prevent wraparound", waited_ms, now);
 		return;
 	}
 	if (proc->statusFlags & (PROC_IN_VACUUM | PROC_IN_SAFE_IC))

@@ -15,7 +15,7 @@
  *	   error was (truth.c).
  * C3. A cancel or an error before the worker took the proposal is an ordinary one;
  *	   after that the outcome is the log's, and the client is told 08007.
- *	   statement_timeout runs until the proposal, so it always means a rollback.
+ *	   statement_timeout limits only the execution of DDL before the proposal, so it always means a rollback.
  * C4. The turn is passed on in the COMMIT callback: after the transaction left
  *	   the proc array (visible), before it drops its locks.
  * C5. What is waited for afterwards (other nodes, standbys) is waited for when
@@ -117,7 +117,6 @@ mtm_commit_check(void)
 				 errmsg("cannot replicate changes of a session whose replication origin exists only on this node"),
 				 errhint("Note its position, drop it, and create and advance it again in this database.  That needs version 1.8 of the extension.")));
 	mtm_require_writable();
-	mtm_statement_timer_resume();	/* C3 */
 	mtm_slots_describe_size();
 	(void) mtm_in_doubt_check_serializable(true, true);
 	/* the work of a prepared transaction was charged at PREPARE, and its end releases locks */
