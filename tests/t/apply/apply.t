@@ -256,10 +256,11 @@ SQL
 	$s->query($_) for 'SET ROLE clerk', 'BEGIN', 'INSERT INTO revoked VALUES (1)';
 	$c->query(1, 'REVOKE EXECUTE ON FUNCTION twice FROM PUBLIC');
 	$c->sync;
-	is($s->state('COMMIT'), '40001', 'a row conflicts with a REVOKE of what its index calls');
-	$c->everywhere_is('SELECT count(*) FROM revoked', '0', 'and no node has it');
+	is($s->state('COMMIT'), '', 'a row commits after a REVOKE of what its index calls');
+	$c->everywhere_is(q{SELECT count(*), (SELECT bool_and(indisvalid) FROM pg_index WHERE indrelid = 'revoked'::regclass) FROM revoked},
+		'1|t', "and the other nodes index it as the table's owner");
 
-	$c->query(2, 'CREATE UNIQUE INDEX ON revoked (twice(a)); INSERT INTO revoked VALUES (1); GRANT DELETE ON revoked TO clerk');
+	$c->query(2, 'CREATE UNIQUE INDEX ON revoked (twice(a)); GRANT DELETE ON revoked TO clerk');
 	is($s->state('DELETE FROM revoked'), '42501', 'the key of a deleted row is not computed with a function that the role may not call');
 	$c->query(2, 'GRANT EXECUTE ON FUNCTION twice TO clerk');
 	is($s->query('WITH gone AS (DELETE FROM revoked RETURNING 1) SELECT count(*) FROM gone'), '1', 'with the privilege, the row is deleted');

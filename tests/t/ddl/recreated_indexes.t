@@ -71,7 +71,9 @@ $c->everywhere_is($indexes, 0, 'and removes it');
 my $twice = q{CREATE FUNCTION twice(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 2 * $1'};
 for my $node (1, 2)
 {
-	$c->query(1, $_) for "$twice; CREATE INDEX going ON t (twice(id)); CREATE INDEX staying ON t (id)", 'DROP INDEX CONCURRENTLY going';
+	$c->query(1, "$twice; CREATE INDEX going ON t (twice(id)); CREATE INDEX staying ON t (id)");
+	# Otherwise the statement would wait until node 2 has removed an index that uses a function
+	$c->session(1, setup => ['SET multimaster.ddl_precedence = on'])->query('DROP INDEX CONCURRENTLY going');
 	$c->sync;
 	$c->query($node, "CREATE TABLE copy$node (LIKE t INCLUDING ALL)");
 	$c->everywhere_is("SELECT indexname FROM pg_indexes WHERE tablename = 'copy$node'", "copy${node}_id_idx", "LIKE on node $node does not copy it");

@@ -113,7 +113,10 @@ $c->while_away(3, $how, sub {
 	prepare(2, 'TABLE t');
 	$c->sync(1, 2);
 	$holder->query('SELECT pg_advisory_unlock(1)');
-	is($ddl->received_state, '', 'a prepared transaction does not abort DROP INDEX CONCURRENTLY');
+	ok(poll_until(sub { $c->query(1, "SELECT count(*) FROM mtm.waits WHERE pid = $ddl->{backend} AND wait_event = 'MultimasterMaintenance'") }),
+		"DROP INDEX CONCURRENTLY waits for a prepared reader, because the index uses an extension's operator class");
+	cancel_ddl();
+	is($c->query(1, "SELECT to_regclass('going') IS NULL, count(*) FROM pg_prepared_xacts"), 't|1', 'but it has committed, and has not aborted that reader');
 	$c->query(1, $_) for 'DROP EVENT TRIGGER hold', "BEGIN; DROP EXTENSION btree_gin; PREPARE TRANSACTION 'inner'", 'UPDATE t SET n = 1',
 		"COMMIT PREPARED 'inner'", "COMMIT PREPARED 'across'";
 });

@@ -46,7 +46,11 @@ is(overtake('CREATE INDEX one ON archive (costly(n))', 'ALTER TABLE visitor ADD 
 		q{SELECT setval('counter', 5)}, 'DROP TABLE other', q{ALTER ROLE clerk PASSWORD 'secret'}),
 	'commits, executions: 1', 'unrelated DDL does not affect an index build');
 is(overtake('CREATE INDEX two ON archive (costly(id))', q{CREATE OR REPLACE FUNCTION helper() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 2 - 1'}),
-	'commits, executions: 2', 'it is executed again after DDL on code that it uses');
+	'commits, executions: 1', 'nor does DDL on what the body of an immutable function uses');
+my $twice = 'CREATE OR REPLACE FUNCTION twice(int) RETURNS int IMMUTABLE RETURN';
+$c->query(1, "$twice 2 * \$1; CREATE INDEX ON archive (twice(id))");
+is(overtake('CREATE INDEX five ON archive (costly(id))', "$twice \$1 + \$1"),
+	'commits, executions: 2', "it is executed again after DDL on a function of its table's indexes");
 
 like(overtake(q{DO 'BEGIN CREATE INDEX four ON archive (costly(n)); DROP INDEX four; END'}, 'GRANT USAGE ON SCHEMA public TO clerk'),
 	qr/^commits/, 'a grant on its schema does not abort it');
@@ -61,7 +65,7 @@ $c->start(3);
 $c->wait_online or die "node 3 does not come back\n";
 $c->sync;
 $c->everywhere_is(q{SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_index JOIN pg_class c ON c.oid = indexrelid
-	WHERE indrelid = 'archive'::regclass}, 'one two', 'the node that was down has executed what was committed');
+	WHERE indrelid = 'archive'::regclass}, 'archive_twice_idx five one two', 'the node that was down has executed what was committed');
 
 # Concurrent index builds beside a stream of other DDL
 my $stream = $c->session(3);
@@ -86,6 +90,16 @@ $later->query('BEGIN');
 $later->send('CREATE TABLE later ()');
 ok($later->is_busy(0.4), 'DDL queues behind an exclusive statement');
 is($slow->state('COMMIT') . $exclusive->received_state . $later->received_state . $later->state('COMMIT'), '', '... and all commit');
+
+# It waits for as long as the other transaction works, but not for one that its own program may have left open
+$exclusive->query("SET multimaster.ddl_fence_timeout = '100ms'");
+$slow->query('BEGIN; CREATE TABLE working ()');
+$slow->send('SELECT pg_sleep(3); COMMIT');
+$c->wait_until_waits($slow, "wait_event = 'PgSleep'");
+is($exclusive->state('DROP AGGREGATE tally (*); DROP OWNED BY auditor') . $slow->received_state, '', 'exclusive DDL waits beyond ddl_fence_timeout');
+$slow->query('BEGIN; CREATE TABLE abandoned ()');
+is($exclusive->state('DROP OWNED BY auditor') . $slow->state('ROLLBACK'), '', '... unless the transaction stays idle');
+$exclusive->query('RESET multimaster.ddl_fence_timeout');
 
 # Each session creates a table and then grants on all, as the hooks of dbt do
 $_->query("BEGIN; SET LOCAL multimaster.ddl_fence_timeout = '1h'; CREATE TABLE model_$_->{backend} ()") for $exclusive, $later;

@@ -1,5 +1,5 @@
-# Which DDL aborts an open transaction whose rows have an index on a user-defined function.
-# Because of its EXECUTE, that function might use any object.
+# Which DDL aborts an open transaction whose rows have an index on a user-defined function: only a change of that function.
+# What its body might use does not count.
 use strict;
 use warnings;
 
@@ -32,10 +32,13 @@ for my $case (
 	[ '', "SET $parallel = on; CREATE TABLE copied AS TABLE coded" ],
 	[ '', 'CREATE MATERIALIZED VIEW totals AS SELECT count(*) FROM events' ],
 	[ '', 'TRUNCATE events; REFRESH MATERIALIZED VIEW totals' ],
-	[ '40001', 'REFRESH MATERIALIZED VIEW totals WITH NO DATA' ],
-	[ '40001', 'CREATE SEQUENCE next; DROP TABLE other' ],
-	[ '40001', 'CREATE TABLE front.counter AS SELECT 1' ],
-	[ '40001', 'CREATE TABLE front.amount (n int)' ])
+	[ '', 'REFRESH MATERIALIZED VIEW totals WITH NO DATA' ],
+	[ '', 'CREATE SEQUENCE next; DROP TABLE other' ],
+	[ '', 'CREATE TABLE front.counter AS SELECT 1' ],
+	[ '', 'CREATE ROLE visitor; ALTER ROLE visitor NOINHERIT; DROP ROLE visitor' ],
+	[ '', q{DO $$ BEGIN EXECUTE pg_get_functiondef('doubled'::regproc); END $$} ],
+	[ '40001', 'ALTER FUNCTION doubled SET search_path = public' ],
+	[ '40001', q{CREATE OR REPLACE FUNCTION doubled(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 + $1; END'} ])
 {
 	my ($expected, $ddl) = @$case;
 	$c->sync;
@@ -46,6 +49,5 @@ for my $case (
 	$acknowledged++ if $state eq '';
 }
 $c->everywhere_is('SELECT count(*) FROM coded', $acknowledged, 'all nodes have the acknowledged rows');
-$c->query(1, 'DROP TABLE front.amount');
 
 done_testing();

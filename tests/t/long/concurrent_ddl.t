@@ -115,12 +115,13 @@ for my $case (
 	[ '', 'indexed', $unrelated ],
 	[ '', 'audited', $unrelated ],
 	[ '', 'audited', 'ALTER FUNCTION inner_one COST 5' ],
-	[ 40001, 'dynamic', $unrelated ],
-	[ 40001, 'indexed', 'CREATE OR REPLACE FUNCTION b.f(numeric) RETURNS int IMMUTABLE RETURN 2 - 1' ],
-	[ 40001, 'indexed', 'CREATE DOMAIN a.amount AS date; DROP DOMAIN a.amount' ],
-	[ 40001, 'indexed', 'REVOKE USAGE ON SCHEMA b FROM r' ],
-	[ 40001, 'indexed', 'ALTER ROLE r NOINHERIT' ],
-	[ 40001, 'audited', 'REVOKE INSERT ON audit FROM r' ])
+	[ '', 'dynamic', $unrelated ],
+	[ '', 'indexed', 'CREATE OR REPLACE FUNCTION b.f(numeric) RETURNS int IMMUTABLE RETURN 2 - 1' ],
+	[ '', 'indexed', 'CREATE DOMAIN a.amount AS date; DROP DOMAIN a.amount' ],
+	[ '', 'indexed', 'REVOKE USAGE ON SCHEMA b FROM r' ],
+	[ '', 'indexed', 'ALTER ROLE r NOINHERIT' ],
+	[ '', 'audited', 'REVOKE INSERT ON audit FROM r' ],
+	[ 40001, 'indexed', q{DO $$ BEGIN EXECUTE format('ALTER FUNCTION outer_one SET app.version = %L', clock_timestamp()); END $$} ])
 {
 	my ($expected, $table, $ddl) = @$case;
 	for my $session ($far, $near)
@@ -138,6 +139,6 @@ my @migrations = start_pgbench($c, "\\set n random(1, 1000000000000)\nBEGIN; $te
 $c->set_leader($_) for 2, 3;
 my ($commits, $failures) = finish_pgbench(@writers);
 is($failures . (finish_pgbench(@migrations))[1], '', 'no failure among concurrent migrations and writers');
-$c->everywhere_is('SELECT count(*) FROM (TABLE a.indexed UNION ALL TABLE a.audited) r', $rows + $commits, 'all acknowledged rows are there');
+$c->everywhere_is('SELECT count(*) FROM (TABLE a.indexed UNION ALL TABLE a.audited UNION ALL TABLE a.dynamic) r', $rows + $commits, 'all acknowledged rows are there');
 
 done_testing();

@@ -258,13 +258,7 @@ find_in_index(const MtmRepairBatch *batch, MtmRepairKey *key, TupleTableSlot *ro
 	bool		isnull;
 
 	for (int i = 0; i < batch->n_columns; i++)
-	{
-		Oid			type = index->rd_opcintype[i];
-
-		ScanKeyEntryInitialize(&keys[i], 0, i + 1, BTEqualStrategyNumber, InvalidOid, index->rd_indcollation[i],
-							   get_opcode(get_opfamily_member(index->rd_opfamily[i], type, type, BTEqualStrategyNumber)),
-							   heap_getattr(key->row, batch->columns[i]->attnum, RelationGetDescr(batch->rel), &isnull));
-	}
+		mtm_init_equality_key(&keys[i], index, i, heap_getattr(key->row, batch->columns[i]->attnum, RelationGetDescr(batch->rel), &isnull), false);
 	key->wrong_entry = batch->rel->rd_rel->relam == HEAP_TABLE_AM_OID && has_dangling_entry(scan, keys);
 	index_rescan(scan, keys, batch->n_columns, NULL, 0);
 	while (index_getnext_slot(scan, ForwardScanDirection, row))
@@ -284,7 +278,7 @@ find_in_index(const MtmRepairBatch *batch, MtmRepairKey *key, TupleTableSlot *ro
 			key->indexed = append_tid(key->indexed, row);
 			note_found(key, row);
 		}
-		else
+		else if (matches || !scan->xs_recheck)
 			key->wrong_entry = true;
 	}
 	index_endscan(scan);

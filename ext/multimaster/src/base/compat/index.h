@@ -8,11 +8,12 @@
 #ifndef MTM_COMPAT_INDEX_H
 #define MTM_COMPAT_INDEX_H
 
+#include "access/amapi.h"
 #include "access/genam.h"
 #include "catalog/index.h"
 #include "nodes/makefuncs.h"
 #include "utils/lsyscache.h"
-#include "utils/relcache.h"
+#include "utils/rel.h"
 
 #if PG_VERSION_NUM >= 160000
 #define mtm_set_new_file(index) \
@@ -29,6 +30,31 @@
 #define mtm_index_beginscan(heap, index, snapshot, n_keys) \
 	index_beginscan((heap), (index), (snapshot), (n_keys), 0)
 #endif
+
+/* The strategy of equality in a column of a B-tree or of a temporal key; InvalidStrategy if it has none */
+static inline StrategyNumber
+mtm_equality_strategy(Relation index, int column)
+{
+#if PG_VERSION_NUM >= 180000
+	return IndexAmTranslateCompareType(COMPARE_EQ, index->rd_rel->relam, index->rd_opfamily[column], true);
+#else
+	return BTEqualStrategyNumber;
+#endif
+}
+
+/* A scan key that compares such a column with a value.  A temporal key's index may return further rows. */
+static inline void
+mtm_init_equality_key(ScanKey key, Relation index, int column, Datum value, bool isnull)
+{
+	const StrategyNumber strategy = mtm_equality_strategy(index, column);
+	const Oid	type = index->rd_opcintype[column];
+	const Oid	operator = get_opfamily_member(index->rd_opfamily[column], type, type, (int16) strategy);
+
+	if (!OidIsValid(operator))
+		elog(ERROR, "missing equality operator of type %u in opfamily %u", type, index->rd_opfamily[column]);
+	ScanKeyEntryInitialize(key, isnull ? SK_ISNULL | SK_SEARCHNULL : 0, (AttrNumber) (column + 1), strategy, InvalidOid,
+						   index->rd_indcollation[column], get_opcode(operator), value);
+}
 
 /* Does this ALTER TABLE subcommand drop and recreate the indexes and constraints of its column? */
 static inline bool

@@ -10,6 +10,7 @@
 
 #include "attempt.h"			/* catching an error in a subtransaction */
 #include "blockers.h"			/* who waits for this process? */
+#include "dependencies.h"		/* rows of pg_depend */
 #include "freed_memory.h"		/* the C library is to keep it */
 #include "injection.h"			/* places at which tests hold or fail a process */
 #include "libraries.h"			/* ours in shared_preload_libraries */

@@ -149,7 +149,8 @@ typedef struct MtmUniqueKey
 	bool		checked_late;	/* deferrable, or names objects: the applier lets
 								 * duplicates in */
 	bool		fk_target;		/* a foreign key may refer to it */
-	bool		exclusion;		/* an exclusion constraint */
+	bool		exclusion;		/* an exclusion constraint; a temporal key has a second entry without this */
+	bool		provisional;	/* that second entry, while some nodes may not know it */
 	List	   *expressions;
 	List	   *predicate;		/* implicitly ANDed */
 	Bitmapset  *attrs;			/* all columns that it depends on */
@@ -178,6 +179,9 @@ typedef struct MtmRelation
 	bool		runs_code;		/* writing a row evaluates expressions or users' types */
 	Bitmapset  *expression_attrs;	/* columns in index expressions of variable length */
 	bool		runs_user_code; /* ... or even functions that users have defined */
+	bool		has_index_code; /* ... in an index, rather than only in triggers */
+	List	   *index_code;		/* definitions.c: those functions, as of index_code_epoch */
+	uint64		index_code_epoch;
 	int			n_unique;
 	MtmUniqueKey *unique;
 	bool		has_checked_late;	/* some unique key is */
@@ -296,8 +300,15 @@ extern void mtm_keys_lock(MtmRelation *rel, TupleTableSlot *row, LockTupleMode m
 /* ---- rows that depend on definitions (definitions.c) ---- */
 
 extern bool mtm_index_runs_user_code(Relation index);
-/* Before a row of this table runs user-defined code */
-extern void mtm_keys_use_definitions(const MtmRelation *rel);
+/* Before a row is written whose indexes run user-defined code, or that has values which name objects */
+extern void mtm_keys_use_definitions(MtmRelation *rel, Relation table);
+/* Before each such value is sent */
+extern void mtm_definitions_use_name(const MtmRelation *rel, const MtmColumn *column, Datum value);
+/* Before the name of a role is read that the other nodes will store in that relation */
+extern void mtm_definitions_use_role(Oid relid, Oid role);
+/* A table whose rows have relied on something that another transaction has changed since, or InvalidOid */
+extern Oid	mtm_definitions_find_change(void);
+extern void mtm_definitions_init(void);
 extern void mtm_keys_change_definitions(void);
 extern void mtm_definitions_object_access(ObjectAccessType access, Oid class, Oid object);
 
@@ -546,7 +557,7 @@ extern void mtm_key_seed_change(Oid relid);
 
 /* No other DDL may overlap with this one.  mtm_key_set_add_ddl() and mtm_ddl_record() add it. */
 #define MTM_KEY_EXCLUSIVE_DDL	mtm_db_key(UINT64CONST(0x6d746d2d6578636c))
-/* It can affect functions that use none of the objects which it names */
+/* It can affect statements and functions that use none of the objects which it names */
 #define MTM_KEY_ANY_CODE		mtm_db_key(UINT64CONST(0x6d746d2d636f6465))
 
 extern void mtm_key_set_add_note(uint64 key, uint64 seen);
@@ -554,8 +565,5 @@ extern void mtm_key_set_add_note(uint64 key, uint64 seen);
 /* For DDL that publishes the names which it changes, or whose effects are confined to a relation that it has locked */
 extern void mtm_key_set_add_concurrent_ddl(uint64 seen);
 extern void mtm_concurrent_ddl_record(const char *query);
-
-/* The tables whose rows have made this transaction take CERT_DEFINITIONS.  InvalidOid stands for values that name objects. */
-extern List *mtm_keys_definition_users(void);
 
 #endif							/* MTM_CAPTURE_H */

@@ -183,6 +183,8 @@ typedef struct MtmRowKey
  * node: the replica identity, else the primary key.  InvalidOid: whole rows; also
  * if a column of it has mtm_type_names_objects(). */
 extern Oid	mtm_identity_index(Relation rel);
+/* The same, but a temporal key counts even before the extension is updated to 1.9 */
+extern Oid	mtm_key_index(Relation rel);
 
 /* ---- reader ---- */
 

@@ -244,6 +244,8 @@ put_value(StringInfo out, const MtmRelation *rel, MtmColumn *column, Datum value
 		appendStringInfoCharMacro(out, MTM_VALUE_NULL);
 		return;
 	}
+	if (column->names_objects)
+		mtm_definitions_use_name(rel, column, value);
 
 	switch (column->format)
 	{

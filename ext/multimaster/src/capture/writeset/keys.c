@@ -145,6 +145,9 @@ mtm_keys_update(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *row
 	{
 		const MtmUniqueKey *key = &rel->unique[i];
 
+		/* another session may already take it for the identity */
+		if (key->provisional && rel->identity < 0 && mtm_unique_hash(rel, key, old, &hash))
+			add(rel, hash, key_update ? CERT_UPDATE : CERT_NO_KEY_UPDATE, seen);
 		if (!mtm_columns_differ(rel, key->attrs, old, row))
 			continue;
 		add_old_value(rel, key, old, old_value_seen(rel, key, seen));
@@ -205,7 +208,7 @@ mtm_keys_lock(MtmRelation *rel, TupleTableSlot *row, LockTupleMode mode)
 			if (rel->unique[i].fk_target && mtm_unique_hash(rel, &rel->unique[i], row, &hash))
 			{
 				add_lock(rel, hash, mode, seen);
-				found = true;
+				found |= !rel->unique[i].provisional;
 			}
 		}
 		if (!found || mode != LockTupleKeyShare)

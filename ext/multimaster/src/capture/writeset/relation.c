@@ -39,9 +39,13 @@
 #include "utils/syscache.h"
 #include "utils/typcache.h"
 
+#include "base/compat/index.h"
 #include "base/compat/relation.h"
 #include "capture.h"
 #include "key_seed.h"
+
+/* Earlier releases name the rows of a table with a temporal key by all their values */
+#define TEMPORAL_KEYS_SINCE	10900
 
 #define LOCAL_LIST			"local_tables"
 
@@ -59,14 +63,28 @@ static HTAB *cache = NULL;
 static MtmRelation *last = NULL;	/* found last, valid or not */
 static MtmRelation *garbage = NULL;
 static uint64 n_invalidations = 0;
+/* An entry is outdated when the extension is updated, which sends no invalidation */
+static bool awaits_update = false;
+
+static void forget_all(void);
+
+/* A unique key WITHOUT OVERLAPS, which is an exclusion constraint too.  Asynchronous clusters refuse those. */
+static bool
+is_temporal_key(Relation index)
+{
+	bool		temporal = index->rd_index->indisunique && index->rd_index->indisexclusion;
+
+	for (int i = 0; temporal && i < IndexRelationGetNumberOfKeyAttributes(index); i++)
+		temporal = mtm_equality_strategy(index, i) != InvalidStrategy;
+	return temporal;
+}
 
 /* Does a key find the same row everywhere, and no other? */
 static bool
 is_same_on_all_nodes(Relation rel, Oid index_oid)
 {
 	Relation	index = index_open(index_oid, AccessShareLock);
-	/* a key with a period (WITHOUT OVERLAPS) has another kind of index */
-	bool		same = index->rd_rel->relam == BTREE_AM_OID;
+	bool		same = index->rd_rel->relam == BTREE_AM_OID || is_temporal_key(index);
 
 	for (int i = 0; i < IndexRelationGetNumberOfKeyAttributes(index); i++)
 	{
@@ -81,7 +99,7 @@ is_same_on_all_nodes(Relation rel, Oid index_oid)
 }
 
 Oid
-mtm_identity_index(Relation rel)
+mtm_key_index(Relation rel)
 {
 	Oid			index = RelationGetReplicaIndex(rel);
 
@@ -90,6 +108,21 @@ mtm_identity_index(Relation rel)
 	if (!OidIsValid(index))
 		return mtm_substitute_key(rel);
 	return is_same_on_all_nodes(rel, index) ? index : InvalidOid;
+}
+
+Oid
+mtm_identity_index(Relation rel)
+{
+	const Oid	oid = mtm_key_index(rel);
+	Relation	index;
+	bool		temporal;
+
+	if (!OidIsValid(oid))
+		return oid;
+	index = index_open(oid, AccessShareLock);
+	temporal = is_temporal_key(index);
+	index_close(index, AccessShareLock);
+	return temporal && !mtm_objects_stay_since(TEMPORAL_KEYS_SINCE) ? InvalidOid : oid;
 }
 
 /* The list has few rows */
@@ -315,6 +348,23 @@ build_unique(MtmRelation *rel, MtmUniqueKey *key, Relation index)
 	key->seed = unique_seed(rel, key);
 }
 
+/* A temporal key as a plain one, given its entry as an exclusion constraint.  Rows are locked and referenced by this. */
+static void
+build_temporal(MtmRelation *rel, MtmUniqueKey *key, const MtmUniqueKey *exclusion, Relation index)
+{
+	const int	period = exclusion->n_columns - 1;
+
+	*key = *exclusion;
+	key->exclusion = false;
+	key->fk_target = index->rd_index->indimmediate && index->rd_index->indisvalid;
+	key->provisional = !mtm_objects_stay_since(TEMPORAL_KEYS_SINCE);
+	awaits_update |= key->provisional;
+	key->hash = memcpy(palloc(sizeof(MtmColumnHash) * key->n_columns), exclusion->hash, sizeof(MtmColumnHash) * key->n_columns);
+	find_hash(&key->hash[period], TupleDescAttr(rel->desc, key->attnum[period] - 1)->atttypid, index->rd_indcollation[period], rel->context);
+	key->hashable |= key->hash[period].method != MTM_HASH_NONE;
+	key->seed = unique_seed(rel, key);
+}
+
 static void
 build_description(MtmRelation *rel)
 {
@@ -351,7 +401,7 @@ build_keys(MtmRelation *rel, Relation heap)
 
 	rel->identity = -1;
 	rel->identity_index = identity;
-	rel->unique = palloc0(sizeof(MtmUniqueKey) * Max(list_length(indexes), 1));
+	rel->unique = palloc0(sizeof(MtmUniqueKey) * Max(2 * list_length(indexes), 1));
 	foreach(lc, indexes)
 	{
 		Relation	index = index_open(lfirst_oid(lc), AccessShareLock);
@@ -361,18 +411,20 @@ build_keys(MtmRelation *rel, Relation heap)
 			rel->runs_code = true;
 		add_expression_attrs(rel, index);
 		if (mtm_index_runs_user_code(index))
-			rel->runs_code = rel->runs_user_code = true;
+			rel->runs_code = rel->runs_user_code = rel->has_index_code = true;
 
 		/* One that is not ready rejects nothing yet, but its creator must know if it can be merged */
 		if ((index->rd_index->indisunique || index->rd_index->indisexclusion) &&
 			(index->rd_index->indisready || index->rd_createSubid != InvalidSubTransactionId))
 		{
+			MtmUniqueKey *key = &rel->unique[rel->n_unique++];
+
+			build_unique(rel, key, index);
+			rel->has_checked_late |= key->checked_late;
+			if (is_temporal_key(index))
+				build_temporal(rel, &rel->unique[rel->n_unique++], key, index);
 			if (RelationGetRelid(index) == identity)
-				rel->identity = rel->n_unique;
-			build_unique(rel, &rel->unique[rel->n_unique], index);
-			if (rel->unique[rel->n_unique].checked_late)
-				rel->has_checked_late = true;
-			rel->n_unique++;
+				rel->identity = rel->n_unique - 1;
 		}
 		index_close(index, AccessShareLock);
 	}
@@ -646,6 +698,9 @@ mtm_relation_end_transaction(void)
 	/* a merge also resets the write set in the middle of a transaction */
 	if (IsTransactionState())
 		return;
+	if (awaits_update)
+		forget_all();
+	awaits_update = false;
 	while (garbage != NULL)
 	{
 		MtmRelation *rel = garbage;
@@ -720,6 +775,7 @@ void
 mtm_relation_init(void)
 {
 	create_cache();
+	mtm_definitions_init();
 	CacheRegisterRelcacheCallback(relcache_callback, (Datum) 0);
 	CacheRegisterSyscacheCallback(NAMESPACEOID, namespace_callback, (Datum) 0);
 }

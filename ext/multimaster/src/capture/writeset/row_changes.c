@@ -89,9 +89,8 @@ mtm_capture_before_write(Relation relation)
 			mtm_on_first_row(relation, rel->runs_user_code || rel->names_objects);
 			if (rel->fires_on_apply)
 				mtm_writeset_note_more_than_rows();
-			/* a reg* value is sent as a name, which DDL can give to another object */
-			if (rel->runs_user_code || rel->names_objects)
-				mtm_keys_use_definitions(rel);
+			if (rel->has_index_code || rel->names_objects)
+				mtm_keys_use_definitions(rel, relation);
 			if (rel->runs_code || (relation->trigdesc != NULL && mtm_row_settings_tell_role()))
 				mtm_writeset_note_path(namespace_search_path);
 			return rel;

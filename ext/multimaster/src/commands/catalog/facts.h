@@ -69,9 +69,6 @@ extern Oid	mtm_referenced_catalog(Oid catalog, const char *column);
 
 /* ---- which objects (catalog_scope.c) ---- */
 
-/* Copies of the rows of pg_depend (Form_pg_depend) that refer to the object, or else by which it refers to others */
-extern List *mtm_dependencies(Oid class_id, Oid id, bool dependents, Snapshot snapshot);
-
 /* In descending order of what is compared */
 typedef enum MtmObjectScope
 {

@@ -160,7 +160,6 @@ extern void mtm_touched_add_keys(const MtmDdlScope *scope);
 
 /* spares_code.c */
 extern bool mtm_statement_spares_code(Node *stmt);
-extern bool mtm_relations_hide_names(List *relids);
 
 /* temporary.c: errors out if something permanent uses something temporary */
 extern void mtm_temporary_refuse_use(void);
@@ -204,6 +203,8 @@ extern void mtm_run_seeing_marks(MtmUtility *call);
 extern void mtm_check_peers_have(Node *stmt, bool alone);
 
 /* own_extension.c */
+/* Adds IF NOT EXISTS to a statement that creates our schema */
+extern void mtm_own_extension_accept_schema(MtmUtility *call);
 /* Is it a superuser's statement that makes or updates our extension? */
 extern bool mtm_own_extension_concerned(Node *stmt);
 extern void mtm_own_extension(MtmUtility *call);

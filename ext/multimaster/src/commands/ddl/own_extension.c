@@ -135,6 +135,19 @@ mtm_own_extension_object_access(ObjectAccessType access, Oid class, Oid object, 
 	}
 }
 
+/* Tools such as Rails list every schema of a database in a file, and load that into a new one, which has ours already */
+void
+mtm_own_extension_accept_schema(MtmUtility *call)
+{
+	const CreateSchemaStmt *stmt = (const CreateSchemaStmt *) call->pstmt->utilityStmt;
+
+	if (!IsA(stmt, CreateSchemaStmt) || stmt->schemaname == NULL || strcmp(stmt->schemaname, MTM_EXTENSION_SCHEMA) != 0 ||
+		stmt->schemaElts != NIL || !OidIsValid(get_extension_oid(NAME, true)))
+		return;
+	call->pstmt = copyObject(call->pstmt);
+	castNode(CreateSchemaStmt, call->pstmt->utilityStmt)->if_not_exists = true;
+}
+
 bool
 mtm_own_extension_concerned(Node *stmt)
 {

@@ -298,7 +298,7 @@ mtm_touched_add_keys(const MtmDdlScope *scope)
 		mtm_key_set_add_concurrent_ddl(scope->seen);
 	else
 		mtm_key_set_add_ddl(scope->seen);
-	if (!scope->spares_code || mtm_relations_hide_names(scope->created))
+	if (!scope->spares_code)
 		mtm_keys_change_definitions();
 	foreach(lc, scope->keys)
 	{

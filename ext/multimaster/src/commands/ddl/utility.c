@@ -32,6 +32,7 @@
 #include "tcop/tcopprot.h"
 #include "tcop/utility.h"
 #include "utils/builtins.h"
+#include "utils/inval.h"
 #include "utils/syscache.h"
 
 #include "async/ddl_agreement/agree.h"
@@ -575,6 +576,8 @@ process(MtmUtility *call)
 		if (rule->defines && mtm_writeset_size() > mark)
 		{
 			require_agreement();
+			scope.overlap.digest_seen = mtm_turn_applied();
+			AcceptInvalidationMessages();
 			if (collects)
 				scope.overlap.digest = mtm_result_record();
 			mtm_overlap_end(&scope.overlap);
@@ -639,6 +642,7 @@ process_in_one_transaction(MtmUtility *call)
 void
 mtm_ddl_utility(MtmUtility *call)
 {
+	mtm_own_extension_accept_schema(call);
 	mtm_detach_utility(call, process_in_one_transaction);
 }
 

@@ -9,7 +9,8 @@
  * W1. The locks of this file only turn likely failures into waits.  ../ddl_conflicts decides who may commit.
  * W2. Each is a claim at the leader against other nodes, and a lock of PostgreSQL against this one.  A session
  *	   goes on without it if the holder is waiting for that session.  On this node it also does so after
- *	   multimaster.ddl_fence_timeout, because one program may have several connections.
+ *	   multimaster.ddl_fence_timeout, because one program may have several connections.  For W3, where one of the two
+ *	   is then certain to fail, only if the holder has been idle for much longer.
  * W3. An exclusive statement (../ddl_conflicts/footprint.c) waits for all open transactions with DDL.
  * W4. Transactions with DDL take turns to commit (replication/commit/past_ddl.c).  An exclusive one takes its
  *	   turn at once.
@@ -40,6 +41,7 @@
 
 #include "async/ddl_agreement/agree.h"
 #include "capture/writeset/capture.h"
+#include "base/compat/activity.h"
 #include "base/compat/locks.h"
 #include "base/compat/ownership.h"
 #include "base/compat/proc.h"
@@ -51,6 +53,11 @@
 #define RETRY_MS		10
 /* Between two checks whether the holder of a lock waits for us */
 #define DEADLOCK_MS		100
+/* A single server might not wait at all */
+#define WARNING_MS		5000
+/* W2: how long the holder must be idle, in units of multimaster.ddl_fence_timeout, and the time between two checks */
+#define IDLE_FACTOR		6
+#define IDLE_CHECK_MS	1000
 /* W6: a shorter wait is not worth a probe */
 #define UNPROBED_MS		100
 /* A restore must not fill PostgreSQL's lock table with them */
@@ -99,8 +106,9 @@ take_lock(const LOCKTAG *tag, LOCKMODE mode)
 	return result != LOCKACQUIRE_NOT_AVAIL;
 }
 
+/* Sets *holder to one of them */
 static bool
-holder_waits_for_me(const LOCKTAG *tag, LOCKMODE mode)
+holder_waits_for_me(const LOCKTAG *tag, LOCKMODE mode, int *holder)
 {
 	int			n;
 	VirtualTransactionId *holders = GetLockConflicts(tag, mode, &n);
@@ -111,17 +119,41 @@ holder_waits_for_me(const LOCKTAG *tag, LOCKMODE mode)
 		const PGPROC *proc = mtm_vxid_proc(holders[i]);
 		int			pid = proc != NULL ? proc->pid : 0;
 
+		*holder = pid;
 		waits = pid != 0 && mtm_waits_for_me(pid);
 	}
 	pfree(holders);
 	return waits;
 }
 
+/* A value that changes with each statement of that session, or DT_NOEND while one is running */
+static TimestampTz
+idle_mark(int pid)
+{
+	TimestampTz mark = 0;
+
+	pgstat_clear_backend_activity_snapshot();
+	for (int i = pgstat_fetch_stat_numbackends(); i > 0; i--)
+	{
+		const PgBackendStatus *status = &mtm_local_beentry(i)->backendStatus;
+
+		if (status->st_procpid == pid)
+			mark = status->st_state == STATE_RUNNING ? DT_NOEND : status->st_state_start_timestamp;
+	}
+	pgstat_clear_backend_activity_snapshot();
+	return mark;
+}
+
 /* W2 */
 static bool
 await_lock(uint64 key, LOCKMODE mode, TimestampTz deadline)
 {
+	TimestampTz check_idle_at = key == MTM_DDL_OPEN_KEY ? DT_NOBEGIN : DT_NOEND;
+	TimestampTz idle_since = 0;
+	TimestampTz mark = DT_NOEND;
 	TimestampTz look_at = TimestampTzPlusMilliseconds(mtm_steady_time(), DEADLOCK_MS);
+	TimestampTz warn_at = key == MTM_DDL_OPEN_KEY ? TimestampTzPlusMilliseconds(mtm_steady_time(), WARNING_MS) : DT_NOEND;
+	int			holder = 0;
 	LOCKTAG		tag;
 
 	set_tag(&tag, key);
@@ -135,14 +167,33 @@ await_lock(uint64 key, LOCKMODE mode, TimestampTz deadline)
 			return false;
 		if (now >= look_at)
 		{
-			if (holder_waits_for_me(&tag, mode))
+			if (holder_waits_for_me(&tag, mode, &holder))
 				return false;
 			look_at = TimestampTzPlusMilliseconds(now, DEADLOCK_MS);
+		}
+		if (now >= check_idle_at && holder != 0)
+		{
+			const TimestampTz previous = mark;
+
+			mark = idle_mark(holder);
+			if (mark == DT_NOEND || mark != previous)
+				idle_since = now;
+			else if (now >= TimestampTzPlusMilliseconds(idle_since, (int64) IDLE_FACTOR * mtm_ddl_fence_timeout))
+				return false;
+			check_idle_at = TimestampTzPlusMilliseconds(now, IDLE_CHECK_MS);
+		}
+		if (now >= warn_at)
+		{
+			warn_at = DT_NOEND;
+			ereport(WARNING,
+					(errmsg("waiting for process %d, whose transaction has run DDL", holder),
+					 errdetail("One of the two cannot run concurrently with any other DDL."),
+					 errhint("If that session belongs to the same program, end its transaction first.")));
 		}
 		/* W3: we are in no queue, so a stream of other DDL would starve us */
 		if (key == MTM_DDL_OPEN_KEY && mode == ExclusiveLock)
 			mtm_head_start_pause();
-		mtm_wait_abortable(RETRY_MS, MTM_WAIT_DDL);
+		mtm_wait_abortable(RETRY_MS, MTM_WAIT_DDL,.pid = holder);
 	}
 	Assert(n_locks < lengthof(locks));
 	locks[n_locks++] = (LOCALLOCKTAG) {tag, mode};
@@ -413,7 +464,9 @@ lock_definitions(uint64 key, bool exclusive)
 	if (upgrades && LockAcquire(&tag, ExclusiveLock, false, true) == LOCKACQUIRE_NOT_AVAIL)
 		return false;
 	timeout = lock_deadline();
-	locked = await_lock(key, exclusive ? ExclusiveLock : ShareLock, Min(timeout, in_ms(mtm_ddl_fence_timeout)));
+	/* without a witness all DDL is exclusive, but the transactions of one node can still pass each other */
+	locked = await_lock(key, exclusive ? ExclusiveLock : ShareLock,
+						key == MTM_DDL_OPEN_KEY && mtm_ddl_witnesses() != 0 ? timeout : Min(timeout, in_ms(mtm_ddl_fence_timeout)));
 	if (upgrades)
 		(void) LockRelease(&tag, ExclusiveLock, false);
 	if (!locked)

@@ -388,8 +388,8 @@ mtm_footprint_of(const Node *stmt)
 		case T_ClusterStmt:
 			break;
 		default:
-			if (!add_creation(footprint, stmt))
-				footprint->exclusive = true;
+			footprint->creates = add_creation(footprint, stmt);
+			footprint->exclusive |= !footprint->creates;
 			break;
 	}
 	footprint->reads_all |= footprint->changes_all || footprint->inspects || footprint->whole_schemas;

@@ -21,9 +21,10 @@
  * O4. The digest of a statement's result names objects that its text does not.  Renaming one of
  *	   them would make the digest wrong, so that counts too.
  * O5. O2 does not apply to the transactions that replication/commit/past_ddl.c has accepted.
- * O6. Names count only in their own database.
- * O7. Changing an existing role can take privileges from functions in any database, so it conflicts with
- *	   the rows that run them.  ../database/keys.c orders it with the DDL of other databases.
+ * O6. Names count only in their own database.  ../database/keys.c orders changes of roles with the DDL of others.
+ * O7. A statement that creates an object may wait for a lock after it has begun.  Its digest then shows the objects that it
+ *	   has really used, so another node can vouch for it against all DDL that was visible when that was taken.
+ * O8. The rows of any database can name a role, so renaming or dropping one changes the definitions of all.
  *
  *-------------------------------------------------------------------------
  */
@@ -71,6 +72,7 @@ typedef struct Word
 {
 	uint32		hash;
 	uint64		seen;			/* the applied index before the first statement that has it */
+	uint64		vouched;		/* O7: the same, or a later one */
 } Word;
 
 /* Of the statements of this transaction that travel */
@@ -78,6 +80,7 @@ static struct
 {
 	HTAB	   *words;			/* NULL: there is none */
 	bool		has_statements; /* rather than only steps */
+	bool		expects_witness;	/* O7 */
 	long		duration_ms;
 	uint64		seen;			/* O2 applies to the log entries after this one */
 	uint64	   *last;			/* its slot in commits, while it has taken that */
@@ -88,11 +91,14 @@ static struct
 void
 mtm_overlap_use(const MtmOverlap *overlap, uint32 hash, uint32 mark)
 {
+	const bool	vouches = overlap->footprint != NULL && overlap->footprint->creates && overlap->digest != NULL && overlap->digest[0] != '\0';
+	const uint64 vouched = vouches ? overlap->digest_seen : overlap->seen;
 	bool		found;
 	Word	   *word = hash_search(mine.words, &(uint32) {hash ^ mark}, HASH_ENTER, &found);
 
 	/* a statement within another one ends first */
 	word->seen = found ? Min(word->seen, overlap->seen) : overlap->seen;
+	word->vouched = found ? Min(word->vouched, vouched) : vouched;
 	if (mark == MTM_IN_TEXT && overlap->footprint != NULL && overlap->footprint->inspects)
 		mtm_overlap_use(overlap, hash, MTM_INSPECTED);
 }
@@ -114,21 +120,20 @@ mtm_overlap_used_word(uint32 hash, uint64 index)
 {
 	const Word *word = hash_search(mine.words, &hash, HASH_FIND, NULL);
 
-	return word != NULL && word->seen < index;
+	return word != NULL && (mine.expects_witness ? word->vouched : word->seen) < index;
+}
+
+void
+mtm_overlap_expect_witness(bool expects)
+{
+	mine.expects_witness = expects;
 }
 
 /* ---- a statement ---- */
 
-static bool
-changes_existing_role(const Node *stmt)
-{
-	return IsA(stmt, AlterRoleStmt) || IsA(stmt, DropRoleStmt) || IsA(stmt, GrantRoleStmt) ||
-		(IsA(stmt, RenameStmt) && ((const RenameStmt *) stmt)->renameType == OBJECT_ROLE);
-}
-
-/* O7 */
+/* O8 */
 static void
-note_changed_role(void)
+change_all_definitions(void)
 {
 	ListCell   *lc;
 
@@ -148,7 +153,7 @@ mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call)
 
 	overlap->text = mtm_statement_text(call->pstmt, call->query_string);
 	overlap->renames = IsA(stmt, RenameStmt) || IsA(stmt, AlterObjectSchemaStmt);
-	overlap->changes_roles = mtm_db_count() > 0 && changes_existing_role(stmt);
+	overlap->frees_role_name = IsA(stmt, DropRoleStmt) || (IsA(stmt, RenameStmt) && ((const RenameStmt *) stmt)->renameType == OBJECT_ROLE);
 	mtm_whole_names = mtm_db_is_replicated() && mtm_objects_stay_since(WHOLE_NAMES_SINCE);
 	overlap->seen = mtm_txn_seen_now();
 	overlap->began = mtm_steady_time();
@@ -228,8 +233,8 @@ mtm_overlap_end(MtmOverlap *overlap)
 	mine.has_statements = true;
 	mine.duration_ms += TimestampDifferenceMilliseconds(overlap->began, mtm_steady_time());
 	mine.seen = Min(mine.seen, overlap->seen);
-	if (overlap->changes_roles)
-		note_changed_role();
+	if (overlap->frees_role_name && mtm_db_count() > 0)
+		change_all_definitions();
 	if (overlap->footprint->reads_all || overlap->footprint->exclusive)
 		mtm_overlap_use(overlap, MTM_WORD_UNNAMED, MTM_IN_TEXT);
 	foreach(lc, overlap->footprint->whole_schemas ? overlap->footprint->targets : NIL)

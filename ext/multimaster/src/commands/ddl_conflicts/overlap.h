@@ -17,7 +17,7 @@
 #define MTM_DDL_OPEN_KEY	mtm_db_key(UINT64CONST(0x6d746d206f70656e))
 #define MTM_DDL_TURN_KEY	mtm_db_key(UINT64CONST(0x6d746d207475726e))
 
-/* In mode KEY SHARE, marks a log entry that concerns all databases (overlap.c, O7) */
+/* In mode KEY SHARE, tells the nodes of release 1.8 that a log entry concerns all databases (overlap.c, O8) */
 #define MTM_DDL_ROLES_NOTE	UINT64CONST(0x6d746d2070726976)
 
 /* ---- footprint.c ---- */
@@ -31,6 +31,7 @@ typedef struct MtmFootprint
 	bool		inspects;		/* see MTM_INSPECTED */
 	bool		whole_schemas;	/* the targets are schemas, and stand for their objects */
 	bool		role_defaults;	/* the targets are roles, and stand for the objects that they create */
+	bool		creates;		/* it only makes or replaces an object */
 	bool		redefines;		/* a statement that has used a target would now work differently */
 	List	   *targets;		/* a RangeVar for each object that it is about, of whatever kind */
 } MtmFootprint;
@@ -46,9 +47,10 @@ typedef struct MtmOverlap
 	const char *digest;			/* the names in its digest, or NULL */
 	MtmFootprint *footprint;
 	uint64		seen;
+	uint64		digest_seen;	/* the applied index before the digest was taken */
 	TimestampTz began;			/* by mtm_steady_time() */
 	bool		renames;
-	bool		changes_roles;	/* overlap.c, O7 */
+	bool		frees_role_name;	/* overlap.c, O8 */
 	List	   *objects;		/* ObjectAddress: their names are known afterwards */
 	List	   *altered;		/* RangeVar, or NULL */
 	List	   *removed;
@@ -91,6 +93,9 @@ extern void mtm_overlap_accept(uint64 index);
 /* The online nodes that compare the whole digest of this node's statements, a bit for each */
 extern uint32 mtm_ddl_witnesses(void);
 
+/* Whether the following tests may assume that such a node executes the statements after the entry (overlap.c, O7) */
+extern void mtm_overlap_expect_witness(bool expects);
+
 /* The keys are those of a log entry with DDL */
 extern bool mtm_entry_affects_statements(uint64 index, const struct cert_key *keys, unsigned n_keys);
 /* The test for such an entry of this node that has not been accepted (overlap.c, O2) */
@@ -102,15 +107,10 @@ extern bool mtm_drops_are_incomplete(void);
  * For statements that no node has executed after that entry, although it does not affect them by the test above.  Are they
  * known to have the same result nevertheless?  The second function tests what does not depend on the entry.
  */
-struct MtmCodeReach;
-extern bool mtm_entry_is_unrelated(uint64 index, const struct cert_key *keys, unsigned n_keys, struct MtmCodeReach **reach);
+extern bool mtm_entry_is_unrelated(uint64 index, const struct cert_key *keys, unsigned n_keys);
 extern bool mtm_statements_are_self_contained(void);
 /* Is the relation's row type, or an array of it, part of a column or of another type? */
 extern bool mtm_row_type_is_embedded(Oid relid);
-
-/* What the code that appliers run for the rows of these tables can use, according to the current catalogs */
-extern struct MtmCodeReach *mtm_code_reach(const List *relids);
-extern bool mtm_entry_affects_code(const struct MtmCodeReach *reach, const struct cert_key *keys, unsigned n_keys);
 
 /* ---- head_start.c ---- */
 

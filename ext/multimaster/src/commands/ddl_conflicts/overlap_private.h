@@ -68,6 +68,8 @@ extern void mtm_overtaken_publish(const MtmOverlap *overlap);
 extern void mtm_overtaken_reset(void);
 /* Does a statement's text or digest have the name in that key, if it stands for such a change? */
 extern bool mtm_overtaken_names(uint64 key, MtmNameChange change, uint64 index);
+/* Does the log entry with these keys change an object of that name in any way? */
+extern bool mtm_entry_changes_name(const struct cert_key *keys, unsigned n_keys, const RangeVar *name);
 
 /* ---- unrelated.c ---- */
 
@@ -77,14 +79,5 @@ extern void mtm_unrelated_reset(void);
 /* ---- head_start.c ---- */
 
 extern void mtm_head_start_init(void);
-
-/* ---- code_reach.c ---- */
-
-typedef struct MtmCodeReach
-{
-	bool		unbounded;		/* the rest is then incomplete */
-	HTAB	   *words;			/* uint32 */
-	HTAB	   *relation_keys;	/* uint64 */
-} MtmCodeReach;
 
 #endif							/* MTM_OVERLAP_PRIVATE_H */

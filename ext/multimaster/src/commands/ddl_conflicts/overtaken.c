@@ -163,29 +163,20 @@ mtm_local_entry_affects_statements(uint64 index, const struct cert_key *keys, un
 	return false;
 }
 
-static bool
-reaches(const MtmCodeReach *reach, uint64 key, MtmNameChange change)
-{
-	uint32		word = name_in(key, change);
-
-	return hash_search(reach->words, &word, HASH_FIND, NULL) != NULL;
-}
-
 bool
-mtm_entry_affects_code(const MtmCodeReach *reach, const struct cert_key *keys, unsigned n_keys)
+mtm_entry_changes_name(const struct cert_key *keys, unsigned n_keys, const RangeVar *name)
 {
-	bool		affects = reach->unbounded;
+	const uint32 hash = mtm_used_name(name->relname);
+	const uint32 schema = mtm_used_name(name->schemaname);
 
-	for (const struct cert_key *key = keys; !affects && key < keys + n_keys; key++)
+	for (const struct cert_key *key = keys; key < keys + n_keys; key++)
 	{
-		/* the parts of a table have no names of their own, but changing them locks it */
-		if (key->mode != CERT_KEY_SHARE)
-			affects = hash_search(reach->relation_keys, &key->hash, HASH_FIND, NULL) != NULL;
-		else
-			affects = key->hash == MTM_KEY_EXCLUSIVE_DDL || key->hash == MTM_KEY_ANY_CODE || reaches(reach, key->hash, MTM_NAME_ALTERED) ||
-				reaches(reach, key->hash, MTM_NAME_DEFINED) || reaches(reach, key->hash, MTM_NAME_REDEFINED) || reaches(reach, key->hash, MTM_NAME_REMOVED);
+		if (key->mode == CERT_KEY_SHARE && (uint32) key->hash == schema &&
+			(name_in(key->hash, MTM_NAME_ALTERED) == hash || name_in(key->hash, MTM_NAME_DEFINED) == hash ||
+			 name_in(key->hash, MTM_NAME_REDEFINED) == hash || name_in(key->hash, MTM_NAME_REMOVED) == hash))
+			return true;
 	}
-	return affects;
+	return false;
 }
 
 /* ---- dropped objects ---- */

@@ -9,7 +9,8 @@
  *
  * U1. The statements look only at the objects that they name or lock.
  * U2. The other DDL has not even altered an object that they name, or that their result refers to.
- * U3. It has changed nothing that the code in their tables' indexes and constraints can use.
+ * U3. It has changed no function on which their tables' indexes and constraints depend.  If one of these is not IMMUTABLE,
+ *	   it may use anything.
  * U4. PostgreSQL has chosen no name for them that depends on which other names exist.
  * U5. No other table stores the rows of a table whose columns they may have changed.
  *
@@ -24,7 +25,9 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_constraint.h"
 #include "catalog/pg_depend.h"
+#include "catalog/pg_language.h"
 #include "catalog/pg_namespace.h"
+#include "catalog/pg_operator.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_statistic_ext.h"
 #include "catalog/pg_type.h"
@@ -32,7 +35,7 @@
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
-#include "utils/snapmgr.h"
+#include "utils/syscache.h"
 
 #include "capture/writeset/capture.h"
 #include "base/compat/locks.h"
@@ -141,27 +144,76 @@ mtm_statements_are_self_contained(void)
 }
 
 /* U3 */
-static MtmCodeReach *
-reach_of_tables(void)
+static bool
+changes_function(const struct cert_key *keys, unsigned n_keys, Oid function)
 {
-	List	   *relids = mtm_table_locks_relations();
-	MtmCodeReach *reach;
+	const RangeVar *name = mtm_name_of_object(&(ObjectAddress) {ProcedureRelationId, function, 0});
+	HeapTuple	tuple = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
+	Form_pg_proc form;
+
+	if (name == NULL || !HeapTupleIsValid(tuple))
+		return true;
+	form = (Form_pg_proc) GETSTRUCT(tuple);
+	return mtm_entry_changes_name(keys, n_keys, name) ||
+		(form->provolatile != PROVOLATILE_IMMUTABLE && form->prolang != ClanguageId && form->prolang != INTERNALlanguageId);
+}
+
+/* An index, a constraint or a child table; the last can also be an ordinary dependent */
+static bool
+is_part(Form_pg_depend row)
+{
+	if (row->classid == RelationRelationId && row->refclassid == RelationRelationId)
+		return true;
+	return row->deptype != DEPENDENCY_NORMAL && (row->classid == RelationRelationId || row->classid == ConstraintRelationId);
+}
+
+/* Follows the object's parts and what it depends on, but no foreign key to another table */
+static bool
+changes_code_of(const struct cert_key *keys, unsigned n_keys, Oid class, Oid object, ObjectAddresses *visited)
+{
+	const ObjectAddress address = {class, object, 0};
+	bool		changes;
 	ListCell   *lc;
 
-	foreach(lc, created)
+	CHECK_FOR_INTERRUPTS();
+	check_stack_depth();
+	if (object < FirstNormalObjectId || object_address_present(&address, visited))
+		return false;
+	add_exact_object_address(&address, visited);
+	changes = class == ProcedureRelationId && changes_function(keys, n_keys, object);
+	foreach(lc, mtm_dependencies(class, object, false, NULL))
 	{
-		if (((ObjectAddress *) lfirst(lc))->classId == RelationRelationId)
-			relids = lappend_oid(relids, ((ObjectAddress *) lfirst(lc))->objectId);
+		Form_pg_depend row = lfirst(lc);
+
+		if (row->refclassid == ProcedureRelationId || row->refclassid == OperatorRelationId || row->refclassid == TypeRelationId)
+			changes = changes || changes_code_of(keys, n_keys, row->refclassid, row->refobjid, visited);
 	}
-	/* function bodies may be stored out of line */
-	PushActiveSnapshot(GetLatestSnapshot());
-	reach = mtm_code_reach(relids);
-	PopActiveSnapshot();
-	return reach;
+	foreach(lc, class == ProcedureRelationId || class == OperatorRelationId ? NIL : mtm_dependencies(class, object, true, NULL))
+	{
+		Form_pg_depend row = lfirst(lc);
+
+		changes = changes || (is_part(row) && changes_code_of(keys, n_keys, row->classid, row->objid, visited));
+	}
+	return changes;
+}
+
+static bool
+changes_code_of_tables(const struct cert_key *keys, unsigned n_keys)
+{
+	ObjectAddresses *visited = new_object_addresses();
+	bool		changes = false;
+	ListCell   *lc;
+
+	foreach(lc, mtm_table_locks_relations())
+		changes = changes || changes_code_of(keys, n_keys, RelationRelationId, lfirst_oid(lc), visited);
+	foreach(lc, created)
+		changes = changes || changes_code_of(keys, n_keys, ((ObjectAddress *) lfirst(lc))->classId, ((ObjectAddress *) lfirst(lc))->objectId, visited);
+	free_object_addresses(visited);
+	return changes;
 }
 
 bool
-mtm_entry_is_unrelated(uint64 index, const struct cert_key *keys, unsigned n_keys, MtmCodeReach **reach)
+mtm_entry_is_unrelated(uint64 index, const struct cert_key *keys, unsigned n_keys)
 {
 	bool		changes_code = false;
 
@@ -173,7 +225,5 @@ mtm_entry_is_unrelated(uint64 index, const struct cert_key *keys, unsigned n_key
 			 mtm_overtaken_names(key->hash, MTM_NAME_DEFINED, index) || mtm_overtaken_names(key->hash, MTM_NAME_REDEFINED, index)))
 			return false;		/* U2 */
 	}
-	if (changes_code && *reach == NULL)
-		*reach = reach_of_tables();
-	return !changes_code || !mtm_entry_affects_code(*reach, keys, n_keys);
+	return !changes_code || !changes_code_of_tables(keys, n_keys);
 }

@@ -100,6 +100,7 @@ mtm_large_object_created(Oid object)
 	if (!mtm_large_object_captured())
 		return;
 	mtm_writeset_begin();
+	mtm_definitions_use_role(LargeObjectRelationId, GetUserId());
 	record(MTM_LARGE_OBJECT_CREATE, object, true, 0, "", 0);
 }
 

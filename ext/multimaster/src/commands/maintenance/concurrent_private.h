@@ -193,6 +193,8 @@ extern void mtm_restored_statistics_init(void);
  * Returns a bit for each node that it has left out.
  */
 extern uint32 mtm_others_wait(int64 id, const char *name, bool everybody, uint64 after);
+/* After the last commit of DROP INDEX CONCURRENTLY: until the online nodes have removed what is left of the index */
+extern void mtm_others_wait_for_drop(int64 id, const char *name);
 /* A bit for each member that is online */
 extern uint32 mtm_others_online(void);
 /* Is the statement known to have ended on its origin without its last step?  Asks that node. */

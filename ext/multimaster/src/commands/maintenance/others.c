@@ -44,6 +44,7 @@ typedef struct Wait
 	uint64		after;
 	const char *name;
 	bool		everybody;
+	bool		dropping;		/* the statement has committed, so a node that cannot follow is no error */
 	uint32		absent;
 	int			awaited_node;	/* one of them */
 	TimestampTz since;
@@ -77,10 +78,11 @@ take_answer(const Wait *wait, int node, Other *other, const char *answer)
 
 	if (sscanf(answer, "%31s %llu %n", state, &applied, &error_at) < 2)
 		return;
-	if (strcmp(state, MTM_STATE_FAILED) == 0)
+	if (strcmp(state, MTM_STATE_FAILED) == 0 && !wait->dropping)
 		failed(wait, node, answer + error_at);
 	/* the node reads its state first, so only the previous answer tells what it had applied by then */
-	other->ready = (strcmp(state, MTM_STATE_BUILT) == 0 || strcmp(state, MTM_STATE_DONE) == 0) && other->applied >= wait->after;
+	other->ready = (strcmp(state, MTM_STATE_BUILT) == 0 || strcmp(state, MTM_STATE_DONE) == 0 || strcmp(state, MTM_STATE_FAILED) == 0) &&
+		other->applied >= wait->after;
 	other->applied = applied;
 }
 
@@ -133,7 +135,11 @@ tell(Wait *wait, int node, const MtmMemberStatus *member)
 	if (other->told || !TimestampDifferenceExceeds(wait->since, mtm_steady_time(), NOTICE_MS))
 		return;
 	other->told = true;
-	if (mtm_member_is_online(member))
+	if (wait->dropping)
+		ereport(NOTICE,
+				(errmsg("waiting for index \"%s\" to be dropped on node %d", wait->name, node),
+				 errhint("It is safe to cancel.  That node drops it when the older transactions there have ended.")));
+	else if (mtm_member_is_online(member))
 		ereport(NOTICE,
 				(errmsg("waiting for index \"%s\" to be built on node %d", wait->name, node),
 				 errhint("See mtm.builds on that node for its progress.")));
@@ -185,7 +191,7 @@ ask_all(Wait *wait)
 		else
 			disconnect(other);
 		/* one that comes back, or cannot be asked, builds the index at the latest when it gets to where it is valid */
-		if (!wait->everybody && (!mtm_member_is_online(member) || mtm_remote_found_closed(node)))
+		if (!wait->everybody && (!mtm_member_is_online(member) || mtm_remote_found_closed(node) || (wait->dropping && other->conn == NULL)))
 		{
 			wait->absent |= UINT32_C(1) << node;
 			other->silent_since = 0;
@@ -216,17 +222,12 @@ wait_applied(const Wait *wait)
 		mtm_require_writable();
 }
 
-uint32
-mtm_others_wait(int64 id, const char *name, bool everybody, uint64 after)
+static uint32
+wait_for_all(Wait *wait)
 {
-	Wait	   *wait = palloc0(sizeof(*wait));
 	long		ms = ASK_MIN_MS;
 	uint32		absent;
 
-	wait->id = id;
-	wait->after = after;
-	wait->name = name;
-	wait->everybody = everybody;
 	wait->since = mtm_steady_time();
 	PG_TRY();
 	{
@@ -247,6 +248,24 @@ mtm_others_wait(int64 id, const char *name, bool everybody, uint64 after)
 	absent = wait->absent;
 	pfree(wait);
 	return absent;
+}
+
+uint32
+mtm_others_wait(int64 id, const char *name, bool everybody, uint64 after)
+{
+	Wait	   *wait = palloc(sizeof(*wait));
+
+	*wait = (Wait) {.id = id,.after = after,.name = name,.everybody = everybody};
+	return wait_for_all(wait);
+}
+
+void
+mtm_others_wait_for_drop(int64 id, const char *name)
+{
+	Wait	   *wait = palloc(sizeof(*wait));
+
+	*wait = (Wait) {.id = id,.after = mtm_turn_applied(),.name = name,.dropping = true};
+	(void) wait_for_all(wait);
 }
 
 uint32

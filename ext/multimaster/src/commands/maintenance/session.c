@@ -35,6 +35,7 @@
 #include "access/parallel.h"
 #include "access/relation.h"
 #include "access/transam.h"
+#include "catalog/dependency.h"
 #include "catalog/index.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
@@ -64,6 +65,7 @@ static struct
 	bool		active;
 	bool		announced;		/* the first step has been taken */
 	bool		finished;		/* so has the last */
+	bool		awaits_drop;	/* see uses_other_objects() */
 	bool		in_step;		/* what pre_commit() does commits nothing */
 	const char *what;			/* MTM_BUILD_... */
 	int64		id;
@@ -215,6 +217,23 @@ mtm_build_is_index_statement(Node *stmt)
 	}
 }
 
+/*
+ * A function, say, which the next statement may drop.  That locks no table, so it could only abort the transactions
+ * that still keep the index alive on another node.
+ */
+static bool
+uses_other_objects(Oid index)
+{
+	ListCell   *lc;
+
+	foreach(lc, mtm_dependencies(RelationRelationId, index, false, NULL))
+	{
+		if (((Form_pg_depend) lfirst(lc))->deptype == DEPENDENCY_NORMAL)
+			return true;
+	}
+	return false;
+}
+
 void
 mtm_build_begin(Node *stmt, MemoryContext context, List *const *created)
 {
@@ -242,6 +261,7 @@ mtm_build_begin(Node *stmt, MemoryContext context, List *const *created)
 	{
 		current.what = MTM_BUILD_DROP;
 		current.index = dropped_index((DropStmt *) stmt);
+		current.awaits_drop = mtm_table_locks_apply() && uses_other_objects(current.index);
 	}
 	else
 	{
@@ -296,6 +316,8 @@ record(const char *text)
 	mtm_writeset_begin();
 	if (mtm_shared->eventual)
 	{
+		/* the other nodes have no common position to wait for */
+		current.awaits_drop = false;
 		if (!current.announced && strcmp(current.what, MTM_BUILD_DROP) == 0)
 			mtm_async_agree_on_validity(current.index);
 		else
@@ -429,6 +451,14 @@ mtm_build_finish(void)
 		record(psprintf("SELECT mtm.apply_drop_index(" INT64_FORMAT ")", current.id));
 		mtm_queue_set_state(current.id, MTM_STATE_DONE, NULL);
 		current.finished = true;
+		if (current.awaits_drop)
+		{
+			while (ActiveSnapshotSet())
+				PopActiveSnapshot();
+			CommitTransactionCommand();
+			StartTransactionCommand();
+			mtm_others_wait_for_drop(current.id, current.name);
+		}
 	}
 }
 

@@ -35,13 +35,7 @@ mtm_find_duplicate(Relation relation, const MtmUniqueKey *unique, TupleTableSlot
 		IndexScanDesc scan = mtm_index_beginscan(relation, index, SnapshotSelf, unique->n_columns);
 
 		for (int i = 0; i < unique->n_columns; i++)
-		{
-			Oid			type = index->rd_opcintype[i];
-			Oid			equals = get_opfamily_member(index->rd_opfamily[i], type, type, BTEqualStrategyNumber);
-
-			ScanKeyEntryInitialize(&keys[i], isnull[i] ? SK_ISNULL | SK_SEARCHNULL : 0, (AttrNumber) (i + 1), BTEqualStrategyNumber,
-								   InvalidOid, index->rd_indcollation[i], get_opcode(equals), values[i]);
-		}
+			mtm_init_equality_key(&keys[i], index, i, values[i], isnull[i]);
 		index_rescan(scan, keys, unique->n_columns, NULL, 0);
 		exists = index_getnext_slot(scan, ForwardScanDirection, found);
 		index_endscan(scan);

@@ -166,21 +166,9 @@ open_any_index(MtmTable *table)
 }
 
 static void
-init_scan_key(ScanKey key, Relation index, int column)
-{
-	Oid			type = index->rd_opcintype[column];
-	Oid			operator = get_opfamily_member(index->rd_opfamily[column], type, type, BTEqualStrategyNumber);
-
-	if (!OidIsValid(operator))
-		elog(ERROR, "missing equality operator of type %u in opfamily %u", type, index->rd_opfamily[column]);
-	ScanKeyEntryInitialize(key, 0, column + 1, BTEqualStrategyNumber, InvalidOid, index->rd_indcollation[column],
-						   get_opcode(operator), (Datum) 0);
-}
-
-static void
 prepare_lookup(MtmTable *table, bool whole_row)
 {
-	Oid			indexid = mtm_identity_index(table->rel);
+	Oid			indexid = mtm_key_index(table->rel);
 	int			i;
 
 	if (OidIsValid(indexid))
@@ -202,12 +190,23 @@ prepare_lookup(MtmTable *table, bool whole_row)
 	for (i = 0; i < table->n_keys; i++)
 	{
 		table->key_attno[i] = table->index->rd_index->indkey.values[i];
-		init_scan_key(&table->key_scan[i], table->index, i);
+		mtm_init_equality_key(&table->key_scan[i], table->index, i, (Datum) 0, false);
 	}
 	if (table->index)
 		table->scan = mtm_index_beginscan(table->rel, table->index, GetActiveSnapshot(),
 										  table->n_keys);
 	table->lookup_ready = true;
+}
+
+/* A node that does not take a temporal key for the identity yet means exactly the row that it has sent */
+static void
+begin_lookup(MtmTable *table, const MtmChange *change)
+{
+	if (!table->lookup_ready)
+		prepare_lookup(table, change->rel->whole_row);
+	if (table->index != NULL && table->index->rd_rel->relam != BTREE_AM_OID)
+		table->index_exact = !change->rel->whole_row;
+	ExecClearTuple(table->old_slot);
 }
 
 /* Start the scan for this key */
@@ -257,6 +256,25 @@ fetch_into_processor(Relation rel, ItemPointer tid)
 		__builtin_prefetch(BufferBlocks + (Size) (buffer - 1) * BLCKSZ + at, 0, 2);
 }
 
+/* The index of a temporal key can be lossy */
+static bool
+has_scan_key(MtmTable *table)
+{
+	MemoryContext old = MemoryContextSwitchTo(mtm_change_context);
+	bool		equal = true;
+
+	for (int i = 0; equal && i < table->n_keys; i++)
+	{
+		ScanKey		key = &table->key_scan[i];
+		bool		isnull;
+		const Datum value = slot_getattr(table->old_slot, table->key_attno[i], &isnull);
+
+		equal = !isnull && DatumGetBool(FunctionCall2Coll(&key->sk_func, key->sk_collation, value, key->sk_argument));
+	}
+	MemoryContextSwitchTo(old);
+	return equal;
+}
+
 /* As index_getnext_slot(), for a snapshot that shows one version of a row at most */
 static bool
 find_by_key(MtmTable *table)
@@ -271,7 +289,7 @@ find_by_key(MtmTable *table)
 
 		if (table->prunes)
 			fetch_into_processor(table->rel, tid);
-		found = index_fetch_heap(table->scan, table->old_slot);
+		found = index_fetch_heap(table->scan, table->old_slot) && (!table->scan->xs_recheck || has_scan_key(table));
 		table->prunes = pgWalUsage.wal_records != wal_records && pgBufferUsage.shared_blks_read == blocks_read;
 	}
 	return found;
@@ -511,11 +529,7 @@ search_unique_index(MtmTable *table, Relation index, IndexInfo *info, WholeRow *
 		return;
 	FormIndexDatum(info, context->ecxt_scantuple, table->estate, values, isnull);
 	for (int i = 0; i < n_keys; i++)
-	{
-		init_scan_key(&keys[i], index, i);
-		keys[i].sk_argument = values[i];
-		keys[i].sk_flags = isnull[i] ? (SK_ISNULL | SK_SEARCHNULL) : 0;
-	}
+		mtm_init_equality_key(&keys[i], index, i, values[i], isnull[i]);
 	scan = mtm_index_beginscan(table->rel, index, GetActiveSnapshot(), n_keys);
 	index_rescan(scan, keys, n_keys, NULL, 0);
 	/* any number of rows can have a null key */
@@ -664,9 +678,7 @@ mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 {
 	bool		found;
 
-	if (!table->lookup_ready)
-		prepare_lookup(table, change->rel->whole_row);
-	ExecClearTuple(table->old_slot);
+	begin_lookup(table, change);
 	if (table->index_exact)
 	{
 		found = mtm_neighbour_find(table, link, change);
@@ -696,9 +708,7 @@ mtm_lookup_all(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 {
 	List	   *all = NIL;
 
-	if (!table->lookup_ready)
-		prepare_lookup(table, change->rel->whole_row);
-	ExecClearTuple(table->old_slot);
+	begin_lookup(table, change);
 	if (table->index_exact)
 	{
 		position_scan(table, link, change);

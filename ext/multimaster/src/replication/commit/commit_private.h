@@ -86,11 +86,12 @@ extern uint64 mtm_recheck_scan(uint64 seen, uint64 upto, MtmEntryVisitor visitor
 /* Before and after the transaction is shipped.  Both raise an error on a conflict.  false: it has to be shipped again. */
 extern void mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt);
 extern bool mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys);
-extern void mtm_past_ddl_check_local(void);
+/* Right before the proposal: checks the DDL of this node, which the leader does not certify.  false: make another attempt. */
+extern bool mtm_past_ddl_check_local(bool may_retry);
 /* Another node has refused the transaction.  Raises a serialization failure if such DDL may be the cause. */
 extern void mtm_past_ddl_refused(int node, const char *message);
-/* Returns the new seen of the rows that run user-defined code */
-extern uint64 mtm_past_ddl_advance_rows(struct cert_key *keys, unsigned n_keys);
+/* Lets the rows pass the DDL that is applied so far.  Otherwise returns a table whose rows it concerns. */
+extern Oid	mtm_past_ddl_advance_rows(struct cert_key *keys, unsigned n_keys);
 extern void mtm_past_ddl_raise_rows(Oid relid, uint64 index);
 /* The leader has rejected the keys.  Returns true, with the slot open again, if they may pass now. */
 extern bool mtm_past_ddl_retry(struct cert_key *keys, unsigned n_keys, uint32 attempt);

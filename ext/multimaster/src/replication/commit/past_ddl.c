@@ -3,11 +3,12 @@
  * past_ddl.c
  *		Lets a transaction commit after DDL that it has not seen, if that DDL does not concern it.
  *
- * The leader rejects DDL, and rows that run user-defined code, if any DDL was ordered after their key's seen.  The
- * session examines these log entries and advances its seen past the harmless ones.  The leader still certifies the rest, so
- * correctness depends on no lock.
+ * The leader rejects DDL, and rows that rely on functions or object names, if any DDL was ordered after their key's seen.
+ * The session finds out whether that DDL was harmless, and if so advances its seen.  For statements it examines the log
+ * entries, and for rows the catalogs (capture/writeset/definitions.c).  The leader still certifies the rest, so correctness
+ * depends on no lock.
  *
- * P1. A seen advances only over applied entries that were all read and compared (commands/ddl_conflicts/overtaken.c).
+ * P1. A seen advances only over applied entries that were all compared (commands/ddl_conflicts/overtaken.c).
  * P2. That of the DDL key advances only if another node has executed the transaction after these entries, with the same result,
  *	   or if they are unrelated to it (commands/ddl_conflicts/unrelated.c).  Steps need neither.
  * P3. It never advances beyond the start of an exclusive statement.
@@ -26,7 +27,6 @@
 #include "storage/proc.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
-#include "utils/snapmgr.h"
 #include "utils/timestamp.h"
 
 #include "capture/writeset/capture.h"
@@ -56,6 +56,7 @@ typedef struct Compared
 	bool		slow;			/* P4 */
 	uint64		upto;			/* 0: nothing */
 	uint64		last_ddl;		/* log index, or 0 */
+	bool		may_retry;		/* another attempt could pass DDL that has come since */
 } Compared;
 
 static Compared compared;
@@ -124,10 +125,10 @@ compare_statements(uint64 index, const struct wire_entry *entry, const struct ce
 }
 
 static bool
-compare_unwitnessed(uint64 index, const struct wire_entry *entry, const struct cert_key *keys, void *reach)
+compare_unwitnessed(uint64 index, const struct wire_entry *entry, const struct cert_key *keys, void *arg)
 {
 	(void) compare_statements(index, entry, keys, NULL);
-	return compared.last_ddl != index || mtm_entry_is_unrelated(index, keys, entry->n_keys, reach);
+	return compared.last_ddl != index || mtm_entry_is_unrelated(index, keys, entry->n_keys);
 }
 
 /* P1: compares the entries after that one, and notes how far it has come */
@@ -171,7 +172,11 @@ mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
 		if (attempt > 0)
 			lock_prepares(true);
 	}
+	/* without one, mtm_past_ddl_advance() compares these entries again */
+	mtm_overlap_expect_witness(true);
 	compare(seen_of(keys, n_keys, MTM_KEY_DDL), compare_statements, NULL);
+	mtm_overlap_expect_witness(false);
+	compared.may_retry = compared.upto != 0 && attempt < MAX_DDL_PROPOSALS && !has_key(keys, n_keys, MTM_KEY_EXCLUSIVE_DDL, CERT_KEY_SHARE);
 }
 
 void
@@ -201,7 +206,6 @@ bool
 mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys)
 {
 	const bool	witnessed = !mtm_overlap_has_statements() || (mtm_trial_passed_on() & mtm_ddl_witnesses()) != 0;
-	struct MtmCodeReach *reach = NULL;
 
 	if (compared.upto == 0)
 		return true;
@@ -217,7 +221,7 @@ mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys)
 		lock_prepares(true);
 	}
 	compared.last_ddl = 0;
-	compare(seen_of(keys, n_keys, MTM_KEY_DDL), compare_unwitnessed, &reach);
+	compare(seen_of(keys, n_keys, MTM_KEY_DDL), compare_unwitnessed, NULL);
 	if (compared.last_ddl != 0 && !mtm_statements_are_self_contained())
 		compared.upto = 0;
 	if (compared.upto != 0)
@@ -233,15 +237,18 @@ compare_local(uint64 index, const struct wire_entry *entry, const struct cert_ke
 		!mtm_local_entry_affects_statements(index, keys, entry->n_keys);
 }
 
-/* Right before each proposal: checks the DDL of this node, which the leader does not certify against ours */
-void
-mtm_past_ddl_check_local(void)
+bool
+mtm_past_ddl_check_local(bool may_retry)
 {
 	uint64		seen;
 	uint64		last;
 
-	if (mtm_overlap_lock(&seen, &last) && mtm_recheck_scan(seen, last, compare_local, NULL) < last)
+	if (!mtm_overlap_lock(&seen, &last) || mtm_recheck_scan(seen, last, compare_local, NULL) >= last)
+		return true;
+	/* this test is coarse, because nobody has executed the transaction after that entry */
+	if (!may_retry || !compared.may_retry || mtm_ddl_witnesses() == 0)
 		raise_conflict("Another transaction on this node committed DDL that could change the meaning of this transaction's statements on the other nodes.");
+	return false;
 }
 
 /* ---- rows ---- */
@@ -257,46 +264,21 @@ mtm_past_ddl_raise_rows(Oid relid, uint64 index)
 			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 			 errmsg("could not serialize access due to concurrent update on another node"),
 			 table != NULL ?
-			 errdetail("DDL was committed in log entry %llu, and rows of table \"%s\" may depend on it through user-defined code in indexes or triggers, or through object names.",
+			 errdetail("DDL was committed in log entry %llu, and has changed a function that an index of table \"%s\" uses, or an object that its rows name.",
 					   (unsigned long long) index, table) :
 			 errdetail("A row conflicts with log entry %llu.", (unsigned long long) index),
 			 errhint("The transaction might succeed if retried.")));
 }
 
-static bool
-compare_code(uint64 index, const struct wire_entry *entry, const struct cert_key *keys, void *arg)
-{
-	struct MtmCodeReach **reach = arg;
-
-	if (!has_key(keys, entry->n_keys, DEFINITIONS_KEY, CERT_UPDATE))
-		return true;
-	/* it changes a role, or its database happens to have the same variant of that key */
-	if (entry->database != mtm_db_id())
-		return !has_key(keys, entry->n_keys, MTM_DDL_ROLES_NOTE, CERT_KEY_SHARE);
-	if (*reach == NULL)
-	{
-		AcceptInvalidationMessages();
-		/* function bodies may be stored out of line */
-		PushActiveSnapshot(GetLatestSnapshot());
-		*reach = mtm_code_reach(mtm_keys_definition_users());
-		PopActiveSnapshot();
-	}
-	return !mtm_entry_affects_code(*reach, keys, entry->n_keys);
-}
-
-uint64
+Oid
 mtm_past_ddl_advance_rows(struct cert_key *keys, unsigned n_keys)
 {
-	struct MtmCodeReach *reach = NULL;
-	uint64		seen = seen_of(keys, n_keys, DEFINITIONS_KEY);
+	const uint64 applied = mtm_turn_applied();
+	const Oid	changed = seen_of(keys, n_keys, DEFINITIONS_KEY) < applied ? mtm_definitions_find_change() : InvalidOid;
 
-	/* after DDL of its own, the catalogs no longer tell what the transaction's earlier rows have run */
-	if (seen == MTM_SEEN_AT_PROPOSAL || has_key(keys, n_keys, DEFINITIONS_KEY, CERT_UPDATE) ||
-		list_member_oid(mtm_keys_definition_users(), InvalidOid))
-		return seen;
-	seen = mtm_recheck_scan(seen, mtm_turn_applied(), compare_code, &reach);
-	advance(keys, n_keys, DEFINITIONS_KEY, seen);
-	return seen;
+	if (!OidIsValid(changed))
+		advance(keys, n_keys, DEFINITIONS_KEY, applied);
+	return changed;
 }
 
 /* ---- both ---- */
@@ -311,6 +293,7 @@ mtm_past_ddl_retry(struct cert_key *keys, unsigned n_keys, uint32 attempt)
 	const bool	roles = slot->reject_hash == MTM_ROLES_KEY && !compared.slow;
 	const bool	statements = (slot->reject_hash == MTM_KEY_DDL || roles) && compared.upto != 0 &&
 		seen_of(keys, n_keys, MTM_KEY_EXCLUSIVE_DDL) >= index;
+	Oid			changed;
 
 	if (slot->reject_reason != WIRE_REJECT_CONFLICT || !(rows || statements) ||
 		attempt >= (compared.upto != 0 ? MAX_DDL_PROPOSALS : MAX_ROW_PROPOSALS))
@@ -318,7 +301,7 @@ mtm_past_ddl_retry(struct cert_key *keys, unsigned n_keys, uint32 attempt)
 	/* the applier must be able to abort this transaction if the DDL needs one of its locks */
 	mtm_txn_open(slot->number, attempt + 1);
 	mtm_fence_wait_applied(index, mtm_shared->term, TimestampTzPlusMilliseconds(mtm_steady_time(), APPLY_MS));
-	if (rows && mtm_turn_applied() >= index && mtm_past_ddl_advance_rows(keys, n_keys) < index)
-		mtm_past_ddl_raise_rows(mtm_writeset_key_relation(DEFINITIONS_KEY), index);
+	if (rows && OidIsValid(changed = mtm_past_ddl_advance_rows(keys, n_keys)))
+		mtm_past_ddl_raise_rows(changed, index);
 	return true;
 }

@@ -265,7 +265,12 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 		mtm_txn_open(current.number, attempt);
 		mtm_writeset_rewind();
 	}
+	if (mtm_writeset_needs_trial())
+		mtm_statement_timer_resume();
+	/* before the turn, which a slow holder of that lock takes later */
+	mtm_db_keys_lock();
 	mtm_past_ddl_check(template, n_keys, attempt);
+	/* again, to note what has been applied while that has waited */
 	mtm_db_keys_lock();
 	if (!mtm_ship(&e.txid, attempt, &current.fragments, &e.n_fragments, &left))
 		return false;
@@ -301,7 +306,8 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 	buf_size = wire_entry_size(&e) + 64;
 	buf = palloc(buf_size);
 	head.in_doubt = mtm_in_doubt_check_serializable(true, false);
-	mtm_past_ddl_check_local();
+	if (!mtm_past_ddl_check_local(true))
+		return false;
 	/* C3 */
 	mtm_statement_timer_stop();
 	if (!mtm_txn_doomed())
@@ -432,7 +438,6 @@ mtm_propose(void)
 		if (verdict == MTM_TXN_TURN)
 			break;
 		mtm_truth_end();
-		mtm_statement_timer_resume();
 		mtm_overlap_let_pass();
 		if (verdict == MTM_TXN_RETRY && mtm_my_slot()->reject_reason == WIRE_REJECT_TOO_OLD)
 		{

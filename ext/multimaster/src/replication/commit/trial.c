@@ -15,7 +15,7 @@
  * T3. An answer that was lost is asked for again; a node that knows nothing of the
  *	   attempt gets another one.
  * T4. Up to the proposal nothing has happened anywhere, so every error is an ordinary
- *	   one, and a cancel or statement_timeout ends the wait.
+ *	   one, and a cancel ends the wait.  With DDL, so does statement_timeout.
  * T5. A transaction that comes this way only for its size (ship.c) needs no consent.  A node that fails, or
  *	   makes no progress for multimaster.large_transaction_wait, applies it in the commit order instead.
  *
@@ -227,7 +227,7 @@ raise_refusal(const TrialWait *wait)
 			mtm_doom_raise();
 		/* ... and its definitions only by concurrent DDL of this node. */
 		if (mtm_result_is_mismatch(wait->message))
-			mtm_past_ddl_check_local();
+			(void) mtm_past_ddl_check_local(false);
 	}
 	ereport(ERROR,
 			(errcode(wait->sqlstate),
