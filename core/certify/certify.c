@@ -383,7 +383,7 @@ cert_check(const struct cert *c, uint16_t origin, const struct cert_key *keys, u
 			if (s->hash != key->hash || (modes >> s->mode & 1) == 0)
 				continue;
 			foreign = s->origin == origin ? s->other : s->newest;
-			if (cert_is_definitions(key->hash))
+			if (cert_is_one_way(key->hash))
 				foreign = mode == CERT_KEY_SHARE ? s->newest : 0;
 			if (foreign > key->seen)
 				return (struct cert_verdict) {.result = CERT_CONFLICT,.key = k,.index = foreign};

@@ -81,6 +81,15 @@ cert_is_definitions(uint64_t hash)
 	return hash >= CERT_DEFINITIONS && hash < CERT_DEFINITIONS + CERT_DEFINITIONS_VARIANTS;
 }
 
+/* The same kind of conflict, between a new writer's claim to an epoch and the transactions that have asked for their IDs */
+#define CERT_XID_EPOCH		UINT64_C(0x6d746d2078696473)
+
+static inline bool
+cert_is_one_way(uint64_t hash)
+{
+	return cert_is_definitions(hash) || hash == CERT_XID_EPOCH;
+}
+
 extern bool cert_modes_conflict(uint8_t a, uint8_t b);
 
 struct cert_key

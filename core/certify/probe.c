@@ -44,7 +44,7 @@ probe_check(const struct probe *probe, uint64_t index, bool same_origin, const s
 		const uint64_t hash = keys[k].hash;
 		const struct cert_key *own;
 
-		if (same_origin && !cert_is_definitions(hash))
+		if (same_origin && !cert_is_one_way(hash))
 			continue;
 		own = bsearch(&keys[k], probe->keys, probe->n, sizeof(*own), compare_hashes);
 		if (own == NULL)
@@ -54,7 +54,7 @@ probe_check(const struct probe *probe, uint64_t index, bool same_origin, const s
 		for (; own < probe->keys + probe->n && own->hash == hash; own++)
 		{
 			if (index > own->seen && cert_modes_conflict(own->mode, bulk_mode(keys, n, k)) &&
-				(!cert_is_definitions(hash) || own->mode == CERT_KEY_SHARE))
+				(!cert_is_one_way(hash) || own->mode == CERT_KEY_SHARE))
 				return own;
 		}
 	}

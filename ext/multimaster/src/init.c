@@ -23,6 +23,7 @@
 #include "base/compat/redirect.h"
 #include "base/compat/workers.h"
 #include "commands/maintenance/concurrent.h"
+#include "commands/xid/xid.h"
 #include "consensus/worker/consensus.h"
 #include "commands/ddl/ddl.h"
 #include "capture/bypass/guard.h"
@@ -255,6 +256,7 @@ _PG_init(void)
 	mtm_agree_init(mtm_clear_process);
 	mtm_merge_init();
 	mtm_large_object_init();
+	mtm_xid_init();
 	mtm_sequence_init();
 	mtm_notify_init();
 	mtm_subscription_init();

@@ -16,6 +16,7 @@
 
 #include "replication/applier/apply.h"
 #include "replication/commit/commit.h"
+#include "commands/xid/xid.h"
 #include "consensus/worker/consensus.h"
 #include "commands/ddl/ddl.h"
 #include "commands/sequence/sequence.h"
@@ -615,6 +616,7 @@ mtm_database_tick(struct order *order, uint64 now_ms)
 	mtm_service_tick(now_ms);
 	mtm_window_resize(now_ms);
 	mtm_writer_tick(order, now_ms);
+	mtm_xid_tick();
 	mtm_read_lease_tick(order, now_ms);
 	mtm_throttle_tick(order, history.store, now_ms);
 	serve_trials(order, now_ms);

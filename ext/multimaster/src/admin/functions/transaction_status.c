@@ -23,6 +23,7 @@
 #include "utils/xid8.h"
 
 #include "replication/commit/commit.h"
+#include "commands/xid/xid.h"
 #include "consensus/raft_log/log.h"
 #include "base/node/node.h"
 #include "consensus/commit_order/turn.h"
@@ -184,10 +185,19 @@ mtm_xact_id(PG_FUNCTION_ARGS)
 	TransactionId xid = PG_GETARG_TRANSACTIONID(0);
 	FullTransactionId next = ReadNextFullTransactionId();
 	uint32		epoch = EpochFromFullTransactionId(next);
+	MtmXidEpochs *epochs = fcinfo->flinfo->fn_extra;
 
 	if (!TransactionIdIsNormal(xid))
 		PG_RETURN_FULLTRANSACTIONID(FullTransactionIdFromEpochAndXid(0, xid));
 	if (xid >= XidFromFullTransactionId(next) && epoch > 0)
 		epoch--;
-	PG_RETURN_FULLTRANSACTIONID(FullTransactionIdFromEpochAndXid(epoch, xid));
+	/* it is called for every row */
+	if (epochs == NULL)
+	{
+		epochs = MemoryContextAllocZero(fcinfo->flinfo->fn_mcxt, sizeof(*epochs));
+		if (mtm_shared != NULL)
+			*epochs = mtm_xid_epochs(true);
+		fcinfo->flinfo->fn_extra = epochs;
+	}
+	PG_RETURN_FULLTRANSACTIONID(mtm_xid_reported(epochs, FullTransactionIdFromEpochAndXid(epoch, xid)));
 }

@@ -92,8 +92,8 @@ mtm_patch(const void *target, const void *content, size_t size, const char *what
 		mtm_patch_refuse(psprintf("The memory of %s could not be changed.", what), hint);
 }
 
-void
-mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement)
+static void
+patch_entry(Oid function, Oid alias, PGFunction expected, PGFunction replacement)
 {
 	uint16		i = InvalidOidBuiltinMapping;
 	FmgrBuiltin changed;
@@ -107,7 +107,7 @@ mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement)
 #ifdef USE_ASSERT_CHECKING
 	/* a second entry for the same code would bypass the replacement */
 	for (int other = 0; other < fmgr_nbuiltins; other++)
-		Assert(other == i || strcmp(fmgr_builtins[other].funcName, fmgr_builtins[i].funcName) != 0);
+		Assert(other == i || fmgr_builtins[other].foid == alias || strcmp(fmgr_builtins[other].funcName, fmgr_builtins[i].funcName) != 0);
 #endif
 	changed = fmgr_builtins[i];
 	changed.func = replacement;
@@ -115,5 +115,19 @@ mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement)
 	if (mtm_n_patched >= MTM_MAX_PATCHED)
 		elog(FATAL, "more than %d functions are replaced", MTM_MAX_PATCHED);
 	mtm_patched[mtm_n_patched++] = function;
+}
+
+void
+mtm_patch_builtin_pair(Oid function, Oid alias, PGFunction expected, PGFunction replacement)
+{
+	patch_entry(function, alias, expected, replacement);
+	if (OidIsValid(alias))
+		patch_entry(alias, function, expected, replacement);
 	mtm_redirect_add((pg_funcptr_t) expected, (pg_funcptr_t) replacement);
+}
+
+void
+mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement)
+{
+	mtm_patch_builtin_pair(function, InvalidOid, expected, replacement);
 }

@@ -18,6 +18,8 @@ pg_noreturn extern void mtm_patch_refuse(const char *detail, const char *hint);
 extern void mtm_patch(const void *target, const void *content, size_t size, const char *what);
 /* Replace a built-in function.  expected: what must be there now */
 extern void mtm_patch_builtin(Oid function, PGFunction expected, PGFunction replacement);
+/* The same for one that has a second SQL name */
+extern void mtm_patch_builtin_pair(Oid function, Oid alias, PGFunction expected, PGFunction replacement);
 
 /* Those that it has replaced */
 #define MTM_MAX_PATCHED		100

@@ -42,6 +42,7 @@
 #include "base/node/node.h"
 #include "base/peer/peer.h"
 #include "commands/database/database.h"
+#include "commands/xid/xid.h"
 #include "ddl_private.h"
 
 #define NAME	"multimaster"
@@ -324,15 +325,19 @@ void
 mtm_own_extension(MtmUtility *call)
 {
 	Node	   *stmt = call->pstmt->utilityStmt;
+	const bool	updates_home = IsA(stmt, AlterExtensionStmt) && mtm_my_id() != 0 && mtm_db_is_home();
+	const bool	lacked_epochs = updates_home && mtm_release_of_objects() < MTM_XID_EPOCHS_SINCE;
 
-	if (IsA(stmt, AlterExtensionStmt) && mtm_my_id() != 0 && mtm_db_is_home())
+	if (updates_home)
 		mtm_db_note_update();
 	if (IsA(stmt, AlterExtensionStmt) && mtm_capture_active() &&
 		strcmp(((AlterExtensionStmt *) stmt)->extname, NAME) == 0)
-	{
 		update((AlterExtensionStmt *) stmt, call);
-		return;
+	else
+	{
+		mtm_writeset_note_local();
+		run_as_owner(call);
 	}
-	mtm_writeset_note_local();
-	run_as_owner(call);
+	if (lacked_epochs && mtm_release_of_objects() >= MTM_XID_EPOCHS_SINCE)
+		mtm_xid_note_update();
 }

@@ -40,6 +40,7 @@
 #include "base/launcher/launcher.h"
 #include "locks/manager/lock.h"
 #include "base/node/node.h"
+#include "commands/xid/xid.h"
 #include "consensus/commit_order/turn.h"
 #include "sequence_private.h"
 
@@ -461,6 +462,7 @@ mtm_sequence_main(Datum arg)
 
 		busy = asked != served;
 		served = asked;
+		mtm_xid_serve();
 		if (busy)
 			serve();
 		for (int i = 0; i < BATCH_REQUESTS && mtm_lend_next(); i++)

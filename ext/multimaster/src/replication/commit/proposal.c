@@ -18,6 +18,7 @@
 #include "commands/database/database.h"
 #include "commands/ddl_conflicts/overlap.h"
 #include "commands/sequence/sequence.h"
+#include "commands/xid/xid.h"
 #include "consensus/commit_order/turn.h"
 #include "consensus/worker/consensus.h"
 #include "locks/manager/lock.h"
@@ -328,6 +329,7 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 	/* the leader checks the entries above seen */
 	if (mtm_read_lease_is_lost())
 		mtm_raise_read_lease_lost();
+	mtm_xid_check();
 	for (i = 0; i < n_keys; i++)
 	{
 		keys[i] = template[i];
@@ -384,11 +386,11 @@ add_lock_key(uint64 key)
 }
 
 /*
- * The leader has forgotten the entries up to the index of its rejection, and recheck.c covers only those that this node has
+ * The next attempt checks the entries up to the index of the rejection by itself, but only those that this node has
  * applied.  The wait costs nothing, because the commit would have to wait for the same entries.
  */
 static void
-await_forgotten_entries(uint32 attempt)
+await_rejecting_entries(uint32 attempt)
 {
 	const uint64 index = mtm_my_slot()->reject_index;
 	const uint64 term = mtm_shared->term;
@@ -416,6 +418,8 @@ mtm_propose(void)
 		add_lock_key(LOCK_KEY_LOCKED);
 	if (mtm_read_lease_is_used())
 		add_lock_key(order_seat_key(mtm_my_id()));
+	if (mtm_xid_is_reported())
+		add_lock_key(CERT_XID_EPOCH);
 	mtm_db_keys_add();
 	n_keys = mtm_writeset_keys(&keys);
 	now = GetCurrentTimestamp();
@@ -430,6 +434,7 @@ mtm_propose(void)
 		MtmTxnState verdict;
 		uint64		number = current.number;
 		uint64		key;
+		bool		passes_claim;	/* mtm_xid_check() decides */
 
 		take_id();
 		if (attempt > 0 || current.number != number)
@@ -445,7 +450,9 @@ mtm_propose(void)
 				verdict = MTM_TXN_REJECTED;
 			current.too_old = true;
 		}
-		if (verdict == MTM_TXN_REJECTED && !mtm_past_ddl_retry(keys, n_keys, attempt) && !mtm_await_winner(keys, n_keys, attempt))
+		passes_claim = verdict == MTM_TXN_REJECTED && mtm_my_slot()->reject_reason == WIRE_REJECT_CONFLICT &&
+			mtm_my_slot()->reject_hash == CERT_XID_EPOCH && mtm_xid_is_reported();
+		if (verdict == MTM_TXN_REJECTED && !passes_claim && !mtm_past_ddl_retry(keys, n_keys, attempt) && !mtm_await_winner(keys, n_keys, attempt))
 			mtm_raise_rejection(mtm_my_slot(), keys, n_keys);
 		if (verdict == MTM_TXN_REFUSED)
 			mtm_require_writable();	/* it may have come back in this moment */
@@ -462,8 +469,8 @@ mtm_propose(void)
 			mtm_txn_open(current.number, attempt);
 			mtm_wait_abortable(Min(2 * attempt, MAX_RESERVED_NAP_MS), MTM_WAIT_COMMIT);
 		}
-		else if (mtm_my_slot()->reject_reason == WIRE_REJECT_TOO_OLD)
-			await_forgotten_entries(attempt);
+		else if (mtm_my_slot()->reject_reason == WIRE_REJECT_TOO_OLD || passes_claim)
+			await_rejecting_entries(attempt);
 		else
 			continue;
 		/* other nodes would take the wait for their own lag */
