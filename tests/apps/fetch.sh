@@ -1,25 +1,40 @@
 #!/bin/bash
-# Fetches the packages from npm, PyPI and Maven Central, and the test suites that only Debian's source packages contain.
+# Fetches the packages from npm, PyPI, Maven Central and the Go module proxy, and the test suites that only Debian's source packages contain.
 # Prints the directory that has them, which all checkouts share.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
-sources=(python-django rails)
 command -v npm >/dev/null || "$here/../../scripts/install-packages.sh" npm >&2
 
-key=$({ dpkg-query -W python3 python3-django ruby-activerecord && cat "$here"/{package-lock.json,pom.xml,requirements.txt}; } | sha256sum | cut -c 1-12)
+unpack()
+{
+	local into=$1 source
+	shift
+	"$here/../../scripts/fetch-source.sh" "$into/downloads" "$@"
+	for source; do
+		dpkg-source -q --no-copy -x "$into/downloads/$source"_*.dsc "$into/$source"
+	done
+	rm -r "$into/downloads"
+}
+
+key=$({ dpkg-query -W python3 python3-django ruby-activerecord && cat "$here"/{go.sum,package-lock.json,pom.xml,requirements.txt}; } | sha256sum | cut -c 1-12)
 dir=$("$here/../../scripts/cache-dir.sh" apps)/$key
 exec 9>"$dir.lock"
 flock 9
 if [ ! -e "$dir/complete" ]; then
 	rm -rf "$dir"
-	"$here/../../scripts/fetch-source.sh" "$dir/downloads" "${sources[@]}"
+	unpack "$dir" python-django rails
+	SUITE=trixie unpack "$dir/trixie" rails ruby-concurrent ruby-connection-pool
 	cd "$dir"
-	for source in "${sources[@]}"; do
-		dpkg-source -q --no-copy -x downloads/"$source"_*.dsc "$source"
-	done
-	rm -r downloads
-	cp "$here"/package{,-lock}.json "$here/pom.xml" .
+	cp "$here"/{package.json,package-lock.json,pom.xml,go.mod,go.sum} .
+	# Debian's Go is too old.
+	go=(go)
+	if ! go list -m >/dev/null 2>&1; then
+		micromamba create -q -y -p "$dir/go" --override-channels -c conda-forge 'go-nocgo>=1.26'
+		go=(micromamba run -p "$dir/go" go)
+	fi
+	"${go[@]}" test -c -o river.test github.com/riverqueue/river
+	"${go[@]}" build -o test2json cmd/test2json
 	npm ci --ignore-scripts --no-audit --no-fund
 	mvn -B -q org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies -DoutputDirectory=jars
 	/usr/bin/python3 -m venv venv

@@ -38,6 +38,11 @@ SCENARIOS = {
     "hibernate": [*PINNED_JAVA, "WithHibernate"],
     "dbt": [PINNED_PYTHON, HERE / "scenarios/with_dbt.py"],
     "django_project": [PINNED_PYTHON, HERE / "scenarios/with_manage.py"],
+    "rails": ["/usr/bin/ruby", HERE / "scenarios/rails.rb"],
+    "alembic": [PINNED_PYTHON, HERE / "scenarios/with_alembic.py"],
+    "mikroorm": ["node", HERE / "scenarios/mikroorm.js"],
+    "emmett": ["node", HERE / "scenarios/emmett.js"],
+    "graphile": ["node", HERE / "scenarios/graphile.js"],
     "minion": ["/usr/bin/perl", HERE / "scenarios/minion.pl"],
     "psycopg": [PYTHON, HERE / "scenarios/with_psycopg.py"],
     "pgboss": ["node", HERE / "scenarios/pgboss.js"],
@@ -46,9 +51,10 @@ SUITES = {
     "django": [PYTHON, HERE / "suites/django_suite.py"],
     "activerecord": ["/usr/bin/ruby", HERE / "suites/activerecord.rb"],
     "sqlalchemy": [PYTHON, HERE / "suites/sqlalchemy_suite.py"],
+    "river": [PYTHON, HERE / "suites/river_suite.py"],
 }
 # The instructions of all others begin with createdb.
-CREATE_THEIR_DATABASE = ("activerecord", "activerecord_suite", "django_suite")
+CREATE_THEIR_DATABASE = ("activerecord", "rails", "activerecord_suite", "django_suite")
 
 
 class Program:
@@ -178,7 +184,7 @@ def test_target(target, options, oracle):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    for option, choices in ("--apps", SCENARIOS), ("--targets", ["stock", *ROUTES]), ("--kinds", ["scenarios", "suites"]):
+    for option, choices in ("--apps", SCENARIOS | SUITES), ("--targets", ["stock", *ROUTES]), ("--kinds", ["scenarios", "suites"]):
         parser.add_argument(option, nargs="+", choices=list(choices), default=list(choices))
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -187,6 +193,7 @@ def main():
     for name in [name for name in os.environ if name.startswith("PG") and name not in ("PGBIN", "PG_CONFIG")]:
         del os.environ[name]
     os.environ.update(SOURCES=fetched, NODE_PATH=f"{fetched}/node_modules", PYTHONPYCACHEPREFIX=f"{fetched}/pycache",
+                      GUIDE=str(HERE.parent.parent / "docs/schema-migrations.md"),
                       LC_ALL="C.UTF-8", TZ="UTC", PYTHONHASHSEED="0", REDGATE_DISABLE_TELEMETRY="true")
     shutil.rmtree(LOGS, ignore_errors=True)
     subprocess.check_call(["javac", "-proc:none", "-cp", f"{fetched}/jars/*", "-d", LOGS / "classes", *HERE.glob("scenarios/java/*.java")])
