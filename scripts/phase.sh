@@ -26,9 +26,10 @@ if [ -t 2 ] && [ "${TERM:-dumb}" != dumb ]; then
 	printf '%s' "$erase$label ... " >&2
 fi
 
+# cat writes the text at once.  printf writes line by line, which mixes the reports of two phases.
 report()
 {
-	printf '%s\n' "$erase$label ... $1" >&2
+	cat <<<"$erase$label ... $1" >&2
 }
 
 # Ending by the signal, rather than with an exit code, stops a calling shell too.
