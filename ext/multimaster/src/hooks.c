@@ -52,6 +52,7 @@
 #include "commands/maintenance/concurrent.h"
 #include "commands/ddl/ddl.h"
 #include "commands/ddl/waits.h"
+#include "commands/xid/xid.h"
 #include "capture/bypass/guard.h"
 #include "hooks.h"
 #include "async/journal/journal.h"
@@ -153,6 +154,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_ddl_utility,			/* for all nodes, or this one? */
 	mtm_link_privileges_utility,	/* does it lock the nodes out? */
 	mtm_result_utility,			/* notes what it has changed, for the digest */
+	mtm_xid_utility,			/* does it set transaction IDs back? */
 	mtm_partition_key_utility,	/* would all nodes place its rows alike? */
 	mtm_reindex_utility,		/* drops invalid indexes that only this node has */
 	mtm_index_names_utility,	/* recreated indexes get the same names everywhere */

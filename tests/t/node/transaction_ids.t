@@ -54,6 +54,28 @@ is($c->query(1, 'SELECT pg_xact_status(tx) IS NULL FROM outbox WHERE n = ' . ($s
 like(($c->try(1, "SELECT txid_status(txid_current() + 10000)"))[1], qr/^22023: .* is in the future/, 'and a later ID is an error');
 is($c->home->query(1, "SELECT pg_current_xact_id() > '$position'"), 't', 'all databases have the same IDs');
 
+# The offset is a setting of a role, which an administrator can reset or load from a dump.
+my $home = $c->home->query(1, 'SELECT current_database()');
+my $alter = "ALTER ROLE CURRENT_USER IN DATABASE $home";
+my $setting = "SELECT substring(s FROM '=(.*)') FROM pg_db_role_setting, unnest(setconfig) s WHERE s LIKE 'mtm.xid_epochs=%'";
+my $dumped = $c->query(1, $setting);
+$c->set_leader($_) for 2, 1;
+delivers(1, 'after a dump');
+my $open = $c->session(1);
+for my $change ('RESET ALL', 'RESET mtm.xid_epochs', "SET mtm.xid_epochs = '$dumped'", "SET work_mem = '5MB'")
+{
+	$open->query('BEGIN; INSERT INTO outbox (n) VALUES (' . ++$sent . ')');
+	$c->query(2, "$alter $change");
+	$c->sync;
+	is($open->state('COMMIT'), '', "$change lets an open transaction commit");
+	delivers(1, $change);
+}
+like(($c->try(1, "$alter SET mtm.xid_epochs = 'on'"))[1], qr/^22023: invalid setting/, 'an invalid value is refused');
+$c->query(1, "$alter SET mtm.xid_epochs = '1 7 500 499 498'");
+is($c->query(1, 'SELECT txid_current() >> 32'), 501, 'the IDs continue above those of the cluster that a dump comes from');
+delivers(1, 'after its restore');
+$c->everywhere_is($setting, $c->query(1, $setting), 'all nodes have the same setting');
+
 # These transactions are open while the writer changes from node 1 to node 2.
 my ($old, $plain, $bystander) = map { $c->session($_) } 1, 1, 3;
 $c->query(1, 'CREATE TABLE other (n int)');

@@ -13,6 +13,8 @@
  * 	An open transaction thus keeps its ID, and holds back the snapshots of its node.  It cannot hold back those of
  * 	another, so if it got its ID on the previous writer, it fails at commit.
  * X4. In an upgraded cluster, any node may have reported IDs.  The first claim skips UPGRADE_EPOCHS for that.
+ * X5. ALTER ROLE can only raise the record.  So RESET ALL and an old dump do no harm, and a cluster that is loaded from the
+ * 	output of pg_dumpall continues above the IDs in its rows.
  *
  *-------------------------------------------------------------------------
  */
@@ -25,10 +27,12 @@
 #include "access/xact.h"
 #include "catalog/pg_authid.h"
 #include "catalog/pg_db_role_setting.h"
+#include "commands/dbcommands.h"
 #include "miscadmin.h"
 #include "parser/parser.h"
 #include "storage/condition_variable.h"
 #include "storage/proc.h"
+#include "utils/acl.h"
 #include "utils/array.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
@@ -46,6 +50,10 @@
 #define RECHECK_MS	100
 /* X4: far more than the counters of two nodes drift apart, and far less than any client can represent */
 #define UPGRADE_EPOCHS	64
+/* txid_current() returns a signed number */
+#define MAX_EPOCH	(PG_INT32_MAX / 2)
+/* X5: no server start has an even number */
+#define FOREIGN_HOLDER	2
 
 PG_FUNCTION_INFO_V1(mtm_apply_xid_epochs);
 
@@ -69,7 +77,7 @@ static struct
 /* ---- the record ---- */
 
 static bool
-parse(HeapTuple tuple, TupleDesc desc, MtmXidEpochs *epochs)
+parse(HeapTuple tuple, TupleDesc desc, MtmXidEpochs *epochs, bool ignore_invalid)
 {
 	const FullTransactionId next = ReadNextFullTransactionId();
 	const TransactionId xmin = HeapTupleHeaderGetXmin(tuple->t_data);
@@ -87,11 +95,16 @@ parse(HeapTuple tuple, TupleDesc desc, MtmXidEpochs *epochs)
 
 		if (strncmp(item, SETTING "=", strlen(SETTING "=")) != 0)
 			continue;
-		if (sscanf(item, SETTING "=" FORMAT, &holder, &epochs->top, &epochs->offset, &epochs->previous) != 4)
+		if (sscanf(item, SETTING "=" FORMAT, &holder, &epochs->top, &epochs->offset, &epochs->previous) != 4 || epochs->top > MAX_EPOCH)
+		{
+			*epochs = (MtmXidEpochs) {0};
+			if (ignore_invalid)
+				return false;
 			ereport(ERROR,
-					(errcode(ERRCODE_DATA_CORRUPTED),
+					(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 					 errmsg("invalid setting of the first superuser in the home database: %s", item),
-					 errhint("Restore its value from a backup or another node.  Only multimaster itself may change it.")));
+					 errhint("Only a value that pg_dumpall has written can be set.  Use ALTER ROLE ... RESET to remove another one.")));
+		}
 		epochs->holder = holder;
 		if (TransactionIdIsNormal(xmin))
 			epochs->boundary = U64FromFullTransactionId(next) - (uint32) (XidFromFullTransactionId(next) - xmin);
@@ -102,7 +115,7 @@ parse(HeapTuple tuple, TupleDesc desc, MtmXidEpochs *epochs)
 
 /* Returns false if there is none.  A server that is not a member does not know which database was the home. */
 static bool
-read_record(MtmXidEpochs *epochs)
+read_record(MtmXidEpochs *epochs, bool ignore_invalid)
 {
 	const bool	is_member = mtm_my_id() != 0;
 	Relation	catalog = table_open(DbRoleSettingRelationId, AccessShareLock);
@@ -117,7 +130,7 @@ read_record(MtmXidEpochs *epochs)
 	ScanKeyInit(&keys[1], Anum_pg_db_role_setting_setrole, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(BOOTSTRAP_SUPERUSERID));
 	scan = systable_beginscan(catalog, DbRoleSettingDatidRolidIndexId, true, snapshot, is_member ? 2 : 1, is_member ? keys : keys + 1);
 	while (!found && HeapTupleIsValid(tuple = systable_getnext(scan)))
-		found = parse(tuple, RelationGetDescr(catalog), epochs);
+		found = parse(tuple, RelationGetDescr(catalog), epochs, ignore_invalid);
 	systable_endscan(scan);
 	UnregisterSnapshot(snapshot);
 	table_close(catalog, AccessShareLock);
@@ -160,8 +173,38 @@ mtm_xid_note_update(void)
 {
 	MtmXidEpochs epochs;
 
-	if (!read_record(&epochs))
+	if (!read_record(&epochs, false))
 		write_record(record_text(&epochs));
+}
+
+/* X5 */
+void
+mtm_xid_utility(MtmUtility *call)
+{
+	const AlterRoleSetStmt *stmt = (const AlterRoleSetStmt *) call->pstmt->utilityStmt;
+	MtmXidEpochs kept;
+	MtmXidEpochs given;
+	bool		exists;
+
+	if (!IsA(stmt, AlterRoleSetStmt) || stmt->role == NULL || stmt->database == NULL || mtm_my_id() == 0 ||
+		get_rolespec_oid(stmt->role, true) != BOOTSTRAP_SUPERUSERID || get_database_oid(stmt->database, true) != mtm_shared->database_oid)
+	{
+		mtm_utility_next(call);
+		return;
+	}
+	exists = read_record(&kept, true);
+	mtm_utility_next(call);
+	CommandCounterIncrement();
+	if (!read_record(&given, false) && !exists)
+		return;
+	if (given.top > kept.top || !exists)
+	{
+		kept.top = given.top;
+		kept.holder = exists && kept.holder == 0 ? 0 : FOREIGN_HOLDER;
+	}
+	/* the row has a new xmin, which must not be taken for the boundary (X3) */
+	kept.previous = kept.offset;
+	write_record(record_text(&kept));
 }
 
 FullTransactionId
@@ -201,7 +244,7 @@ claim_epoch(const MtmXidEpochs *old, bool exists, uint64 seen)
 	const uint32 epoch = own_epoch();
 	MtmXidEpochs new = {.holder = shared->start,.offset = old->offset,.previous = old->offset};
 	/* X4 */
-	const uint32 top = old->holder != 0 ? old->top : epoch + UPGRADE_EPOCHS;
+	const uint32 top = old->holder != 0 ? old->top : Max(old->top, epoch + UPGRADE_EPOCHS);
 	StringInfoData change;
 
 	if (exists && old->holder != shared->start && epoch + old->offset <= top)
@@ -248,7 +291,7 @@ try_claim(bool wanted)
 		/* an earlier writer's claim may still be on its way to the catalog */
 		mtm_wait_strong();
 		seen = mtm_txn_seen_now();
-		exists = read_record(&old);
+		exists = read_record(&old, false);
 		if ((exists || wanted) && needs_claim(&old))
 			claim_epoch(&old, exists, seen);
 		PopActiveSnapshot();
@@ -303,7 +346,7 @@ mtm_xid_epochs(bool claim)
 {
 	MtmXidEpochs epochs;
 
-	(void) read_record(&epochs);
+	(void) read_record(&epochs, false);
 	if (!claim || !mtm_capture_active() || IsParallelWorker() || !needs_claim(&epochs))
 		return epochs;
 	ConditionVariablePrepareToSleep(&shared->claimed);
@@ -313,7 +356,7 @@ mtm_xid_epochs(bool claim)
 		pg_atomic_write_u32(&shared->wanted, 1);
 		mtm_launcher_wake(MTM_WORKER_SEQUENCES, mtm_shared->database_oid);
 		mtm_wait(RECHECK_MS, MTM_WAIT_LEADER,.cv = &shared->claimed);
-		(void) read_record(&epochs);
+		(void) read_record(&epochs, false);
 	} while (needs_claim(&epochs));
 	ConditionVariableCancelSleep();
 	return epochs;
@@ -345,7 +388,7 @@ mtm_xid_check(void)
 
 	if (mine.lxid != mtm_proc_lxid(MyProc))
 		return;
-	(void) read_record(&now);
+	(void) read_record(&now, false);
 	if ((mine.epochs.holder == shared->start && now.holder != shared->start) ||
 		!FullTransactionIdEquals(mtm_xid_reported(&now, xid), mtm_xid_reported(&mine.epochs, xid)))
 		ereport(ERROR,

@@ -11,6 +11,7 @@
 #include "access/transam.h"
 
 #include "base/node/node.h"
+#include "base/node/utility.h"
 
 /* Where the IDs of this server appear in the 64-bit functions */
 typedef struct MtmXidEpochs
@@ -33,6 +34,8 @@ extern bool mtm_xid_is_reported(void);
 /* Before each proposal of such a transaction, after its seen was read.  Raises a serialization failure if its ID is outdated. */
 extern void mtm_xid_check(void);
 
+/* Keeps ALTER ROLE from setting the record back, on the origin and in the applier alike */
+extern void mtm_xid_utility(MtmUtility *call);
 /* The extension has just been updated from a release before 1.9, in the home */
 extern void mtm_xid_note_update(void);
 /* For the consensus worker: wakes the following when this node becomes the writer */
