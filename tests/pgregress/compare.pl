@@ -47,7 +47,7 @@ for (split /^(?=reason: )/m, join '', grep { !/^(#|$)/ } lines($list))
 		}
 		elsif (/\Aunordered: (\S+) (.+)\n\z/) { push @unordered, { files => $1, line => $2 }; }
 		elsif (/\Aany: (\S+) (.+)\n\z/) { push @any, { files => $1, line => $2 }; }
-		elsif (/\Atiming of (file|run): (.+?): (.+)\n\z/) { push @kinds, { scope => $1, name => $2, line => $3 }; }
+		elsif (/\Atiming of file: (.+?): (.+)\n\z/) { push @kinds, { name => $1, line => $2 }; }
 		else { die "$list: could not parse:\n$_"; }
 	}
 }
@@ -102,8 +102,8 @@ spew("$dir/unlisted", map { ("always: $_\n", @{ $unlisted{$_} }) } grep { @{ $un
 
 for my $kind (@kinds)
 {
-	$kind->{count} = grep { /^(?:$kind->{line})/m } map { @$_ } values %unlisted;
-	note("$kind->{name}: $kind->{count}");
+	my $count = grep { /^(?:$kind->{line})/m } map { @$_ } values %unlisted;
+	note("$kind->{name}: $count");
 }
 
 my @skipped;
@@ -111,7 +111,7 @@ for my $name (@names)
 {
 	my $first = $unlisted{$name}[0] // '';
 	my @problems = (map({ "not listed:\n$_" } @{ $unlisted{$name} }), map { "listed, but did not occur:\n$_" } @{ $gone{$name} });
-	my $kind = first { $_->{scope} eq 'run' ? $_->{count} : $first =~ /^(?:$_->{line})/m } @kinds;
+	my $kind = first { $first =~ /^(?:$_->{line})/m } @kinds;
 
 	if (@problems && $kind && $undecided)
 	{

@@ -36,14 +36,55 @@ $_->receive for @queue[ 1, 2 ];
 
 SKIP:
 {
-	skip 'statistics can be restored from PostgreSQL 18 on', 4 if postgres_version() < 18;
-	$c->query(1, 'CREATE TABLE reading (day int) PARTITION BY LIST (day); CREATE TABLE reading_0 PARTITION OF reading DEFAULT;
-		CREATE TABLE word (w text); CREATE INDEX word_lower ON word (lower(w)); INSERT INTO reading VALUES (1); INSERT INTO word VALUES ($$a$$)');
-	$c->query(1, "SELECT pg_restore_attribute_stats('schemaname', 'public', 'relname', 'reading', 'attname', 'day', 'inherited', true, 'null_frac', 0.25::real)");
-	$c->query(1, "SELECT pg_restore_relation_stats('schemaname', 'public', 'relname', 'word_lower', 'reltuples', 1::real)");
-	ok(has_statistics($_, 'reading'), "node $_ analyzes a partitioned table whose statistics were restored") for 2, 3;
-	ok(has_statistics(2, 'word_lower'), 'and the table of such an index');
-	is($c->query(1, "SELECT null_frac FROM pg_stats WHERE tablename = 'reading'"), '0.25', 'the first node keeps the restored values');
+	skip 'statistics can be restored from PostgreSQL 18 on', 1 if postgres_version() < 18;
+	subtest 'restored statistics' => \&restored;
+}
+
+sub all_nodes_have
+{
+	my ($query, $expected, $name) = @_;
+	local $Test::Builder::Level = $Test::Builder::Level + 1;
+	poll_until(sub { $c->query(1, 'SELECT count(*) FROM mtm.analyze_queue') == 0 });
+	$c->sync;
+	for my $node (2, 3)
+	{
+		poll_until(sub { $c->query($node, 'SELECT count(*) FROM mtm.analyze_queue') == 0 });
+	}
+	return $c->everywhere_is($query, $expected, $name);
+}
+
+sub restored
+{
+	# The tables stay empty, so that ANALYZE could not produce these values.
+	$c->query(1, q{CREATE ROLE keeper; CREATE SCHEMA "it's" AUTHORIZATION keeper; SET ROLE keeper; SET search_path = "it's";
+		CREATE TABLE reading (day date) PARTITION BY LIST (day); CREATE TABLE word (w text); CREATE INDEX word_lower ON word (lower(w));
+		CREATE TABLE wide (} . join(', ', map { "c$_ int" } 1 .. 250) . ')');
+	my $in = q{'schemaname', 'it''s', 'relname'};
+	$c->while_away(3, 'down', sub {
+		$c->query(1, qq{SET DateStyle = 'SQL, DMY'; SET ROLE keeper; SET client_min_messages = error;
+			SELECT pg_restore_attribute_stats($in, 'reading', 'attname', 'day', 'inherited', true, 'null_frac', 0.25::real,
+				'most_common_vals', '{01/02/2020}', 'most_common_freqs', '{0.5}'::real[], 'avg_width', NULL, 'unknown', now());
+			SELECT pg_restore_attribute_stats($in, 'word_lower', 'attnum', 1::int2, 'inherited', false, 'histogram_bounds', '{a,o''clock}');
+			SELECT pg_restore_relation_stats($in, 'word', 'reltuples', n::real) FROM generate_series(1, 9) n;
+			SELECT pg_restore_attribute_stats($in, 'wide', 'attname', 'c' || n, 'inherited', false, 'avg_width', n) FROM generate_series(1, 250) n;
+			ALTER TABLE "it's".reading RENAME TO measured});
+	});
+	all_nodes_have("SELECT null_frac, most_common_vals FROM pg_stats WHERE tablename = 'measured'", '0.25|{2020-02-01}',
+		'of a partitioned table that was renamed afterwards, also on a node that was down');
+	all_nodes_have("SELECT histogram_bounds FROM pg_stats WHERE tablename = 'word_lower'", "{a,o'clock}", 'of an index');
+	all_nodes_have("SELECT sum(avg_width) FROM pg_stats WHERE tablename = 'wide'", 250 * 251 / 2, 'of many columns');
+	my $rows = "SELECT reltuples FROM pg_class WHERE relname = 'word'";
+	all_nodes_have($rows, 9, 'the last call counts');
+
+	$c->query(1, qq{BEGIN; SELECT pg_restore_relation_stats($in, 'word', 'reltuples', 5::real); ROLLBACK});
+	all_nodes_have($rows, 9, 'a call that is rolled back does not');
+	$c->query(1, qq{SELECT pg_restore_relation_stats($in, 'word', 'reltuples', 5::real); ANALYZE "it's".word});
+	all_nodes_have($rows, 0, 'a later ANALYZE replaces them');
+	$c->query(1, qq{ANALYZE "it's".word; SELECT pg_restore_relation_stats($in, 'word', 'reltuples', 7::real)});
+	all_nodes_have($rows, 7, 'and an earlier one does not');
+	$c->query(1, q{SELECT pg_clear_relation_stats('it''s', 'word'), pg_clear_attribute_stats('it''s', 'measured', 'day', true)});
+	all_nodes_have("SELECT ($rows), count(*) FROM pg_stats WHERE tablename = 'measured'", '-1|0', 'they are cleared everywhere');
+	return;
 }
 
 done_testing();

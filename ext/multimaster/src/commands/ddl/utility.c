@@ -572,7 +572,7 @@ process(MtmUtility *call)
 	{
 		rule->run(call, &scope);
 		if (IsA(stmt, VacuumStmt))
-			(void) mtm_analyze_note((VacuumStmt *) stmt);
+			mtm_analyze_note((VacuumStmt *) stmt);
 		if (rule->defines && mtm_writeset_size() > mark)
 		{
 			require_agreement();

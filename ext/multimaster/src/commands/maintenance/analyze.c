@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * analyze.c
- *		Repeats an explicit ANALYZE on the other nodes, in the background.
+ *		Repeats an explicit ANALYZE, and the calls that restore statistics, on the other nodes in the background.
  *
  * The session only adds outgoing requests to the local table mtm.analyze_queue.  So ANALYZE needs no majority, conflicts
  * with nothing, and is forgotten if it rolls back.  The builder then replicates the requests in a transaction of its own,
@@ -10,15 +10,19 @@
  *
  * A1. A request is deleted only after it was served, so a crash can at most repeat work.
  * A2. The analysis is canceled and retried as soon as somebody else needs its tables, or the builder.
+ * A3. A table's requests are served in the order of their IDs.  Those that are alike count as one, at the place of the last.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
 #include "access/table.h"
+#include "catalog/index.h"
 #include "catalog/indexing.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_inherits.h"
+#include "catalog/pg_type.h"
 #include "commands/vacuum.h"
 #include "executor/spi.h"
 #include "nodes/makefuncs.h"
@@ -28,13 +32,17 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
+#include "utils/syscache.h"
 #include "utils/timeout.h"
+#include "utils/timestamp.h"
 
 #include "capture/writeset/capture.h"
 #include "locks/manager/lock.h"
 #include "concurrent_private.h"
 
 #define ANALYZE_SINCE	10800
+/* A request can have the statistics of a whole column */
+#define BATCH_SIZE		100
 #define CHECK_MS		10
 #define RETRY_MIN_MS	200
 #define RETRY_MAX_MS	10000
@@ -43,39 +51,57 @@ static Oid	current = InvalidOid;	/* the builder goes through the queue in the or
 static List *locked = NIL;		/* that table and its descendants */
 static const volatile bool *builder_wanted;
 
-bool
+/* A3.  The last byte keeps the nodes apart. */
+static int64
+new_id(void)
+{
+	static TimestampTz last = 0;
+	const TimestampTz now = GetCurrentTimestamp();
+
+	last = Max(now, last + 1);
+	return last * 256 + mtm_my_id();
+}
+
+/* Not by SQL, which a read-only transaction or a node without a majority would refuse */
+static void
+add_request(Oid relid, const char *column, const char *call)
+{
+	Relation	queue = table_open(get_relname_relid("analyze_queue", get_namespace_oid(MTM_EXTENSION_SCHEMA, false)), RowExclusiveLock);
+	Datum		values[] = {
+		BoolGetDatum(true), ObjectIdGetDatum(relid), Int64GetDatum(new_id()), CStringGetTextDatum(column),
+		Int32GetDatum(default_statistics_target), CStringGetTextDatum(namespace_search_path), CStringGetTextDatum(call)
+	};
+	bool		nulls[lengthof(values)] = {0};
+
+	CatalogTupleInsert(queue, heap_form_tuple(RelationGetDescr(queue), values, nulls));
+	table_close(queue, NoLock);
+	mtm_worker_wake_at_commit();
+}
+
+void
 mtm_analyze_note(const VacuumStmt *stmt)
 {
-	List	   *tables;
 	ListCell   *lc;
 
 	if (mtm_maintenance_on != MTM_MAINTENANCE_ALL || !mtm_objects_stay_since(ANALYZE_SINCE))
-		return false;
+		return;
 	/* VACUUM leaves no snapshot, but storing a long value needs one */
 	PushActiveSnapshot(GetTransactionSnapshot());
-	tables = mtm_parts_analyzed(stmt);
-	foreach(lc, tables)
+	foreach(lc, mtm_parts_analyzed(stmt))
 	{
 		const VacuumRelation *table = lfirst(lc);
-		Relation	queue = table_open(get_relname_relid("analyze_queue", get_namespace_oid(MTM_EXTENSION_SCHEMA, false)), RowExclusiveLock);
 
-		/* Not by SQL, which a read-only transaction or a node without a majority would refuse */
 		for (int i = 0; i < Max(list_length(table->va_cols), 1); i++)
-		{
-			Datum		values[] = {
-				BoolGetDatum(true), ObjectIdGetDatum(table->oid), Int64GetDatum(mtm_build_new_id()),
-				CStringGetTextDatum(table->va_cols != NIL ? strVal(list_nth(table->va_cols, i)) : ""),
-				Int32GetDatum(default_statistics_target), CStringGetTextDatum(namespace_search_path)
-			};
-			bool		nulls[lengthof(values)] = {0};
-
-			CatalogTupleInsert(queue, heap_form_tuple(RelationGetDescr(queue), values, nulls));
-		}
-		table_close(queue, NoLock);
-		mtm_worker_wake_at_commit();
+			add_request(table->oid, table->va_cols != NIL ? strVal(list_nth(table->va_cols, i)) : "", "");
 	}
 	PopActiveSnapshot();
-	return tables != NIL;
+}
+
+void
+mtm_analyze_note_call(Oid relid, const char *call)
+{
+	if (mtm_maintenance_on == MTM_MAINTENANCE_ALL && mtm_objects_stay_since(MTM_STATISTICS_CALLS_SINCE) && mtm_parts_is_shared(relid))
+		add_request(relid, "", call);
 }
 
 /* Runs a query in a transaction of its own.  Returns the values of all its rows, in the caller's context. */
@@ -101,16 +127,16 @@ run(const char *query)
 	return values;
 }
 
-/* Replicates a batch of the outgoing requests */
-static void
+/* Replicates a batch of the outgoing requests.  Returns false if there is none. */
+static bool
 send_requests(void)
 {
 	StringInfoData change;
-	List	   *batch = run("SELECT quote_literal(json_agg(q)) FROM (SELECT *, relation::regclass AS name"
-							" FROM mtm.analyze_queue WHERE outgoing LIMIT 1000) q HAVING count(*) > 0");
+	List	   *batch = run("SELECT quote_literal(json_agg(q)) FROM (SELECT *, relation::regclass AS name FROM mtm.analyze_queue"
+							" WHERE outgoing ORDER BY relation, id LIMIT " CppAsString2(BATCH_SIZE) ") q HAVING count(*) > 0");
 
 	if (batch == NIL)
-		return;
+		return false;
 	StartTransactionCommand();
 	mtm_writeset_begin();
 	mtm_writeset_note_ddl();
@@ -124,6 +150,7 @@ send_requests(void)
 	(void) run(psprintf("DELETE FROM mtm.analyze_queue q USING json_to_recordset(%s) sent (relation oid, id int8, name text)"
 						" WHERE outgoing AND (q.relation, q.id, q.relation::regclass::text) = (sent.relation, sent.id, sent.name)",
 						(char *) linitial(batch)));
+	return true;
 }
 
 /* A2, in a signal handler.  A FATAL error frees "locked" without stopping the timer. */
@@ -134,12 +161,42 @@ cancel_if_in_the_way(void)
 		QueryCancelPending = InterruptPending = true;
 }
 
+/* As the table's owner, because reading the values can run the constraints of a domain */
+static void
+repeat_call(const char *call)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(current));
+	Oid			types[] = {TEXTOID, TEXTOID};
+	Datum		names[2];
+	Form_pg_class form;
+	const char *schema;
+	Oid			user;
+	int			context;
+
+	if (!HeapTupleIsValid(tuple))
+		return;
+	form = (Form_pg_class) GETSTRUCT(tuple);
+	schema = get_namespace_name(form->relnamespace);
+	if (schema == NULL)
+		return;
+	names[0] = CStringGetTextDatum(schema);
+	names[1] = CStringGetTextDatum(NameStr(form->relname));
+	GetUserIdAndSecContext(&user, &context);
+	SetUserIdAndSecContext(form->relowner, context | SECURITY_RESTRICTED_OPERATION);
+	SPI_connect();
+	if (SPI_execute_with_args(call, lengthof(names), types, names, NULL, false, 0) < 0)
+		elog(ERROR, "could not run \"%s\"", call);
+	SPI_finish();
+	SetUserIdAndSecContext(user, context);
+}
+
 /* The origin has checked the privileges, and PostgreSQL runs index expressions as the table's owner */
 static void
-analyze_table(List *columns, const char *target, const char *search_path)
+analyze_table(List *columns, const char *target, const char *search_path, const char *call)
 {
 	static TimeoutId timer = MAX_TIMEOUTS;
 	VacuumStmt *stmt = makeNode(VacuumStmt);
+	Oid			indexed;
 
 	if (timer == MAX_TIMEOUTS)
 		timer = RegisterTimeout(USER_TIMEOUT, cancel_if_in_the_way);
@@ -152,12 +209,16 @@ analyze_table(List *columns, const char *target, const char *search_path)
 	(void) set_config_option("default_statistics_target", target, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 	(void) set_config_option("search_path", search_path, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 	(void) set_config_option("lock_timeout", "1ms", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
-	locked = get_rel_name(current) != NULL ? find_all_inheritors(current, NoLock, NULL) : NIL;
+	indexed = IndexGetRelation(current, true);
+	locked = get_rel_name(current) != NULL ? find_all_inheritors(OidIsValid(indexed) ? indexed : current, NoLock, NULL) : NIL;
 	mtm_locker_set_yielding(true);
 	enable_timeout_every(timer, 0, CHECK_MS);
 	PG_TRY();
 	{
-		ExecVacuum(make_parsestate(NULL), stmt, false);
+		if (call[0] != '\0')
+			repeat_call(call);
+		else
+			ExecVacuum(make_parsestate(NULL), stmt, false);
 	}
 	PG_FINALLY();
 	{
@@ -169,24 +230,31 @@ analyze_table(List *columns, const char *target, const char *search_path)
 	CommitTransactionCommand();
 }
 
-/* Serves all requests for the next table.  Returns false at the end of the queue. */
+/* Serves the next requests that are alike (A3).  Returns false at the end of the queue. */
 static bool
-serve_next_table(char *volatile *served)
+serve_next_requests(char *volatile *served)
 {
-	List	   *next = run(psprintf("SELECT relation, relation::regclass, array_agg(id), max(target), max(search_path), min(attname)"
-									" FROM mtm.analyze_queue WHERE NOT outgoing AND relation > %u GROUP BY 1 ORDER BY 1 LIMIT 1", current));
+	enum { RELATION, NAME, IDS, TARGET, SEARCH_PATH, ALL_COLUMNS, CALL, IS_LAST };
+	/* the column "call" does not exist before the extension is updated to 1.9 */
+	List	   *next = run(psprintf("SELECT relation, relation::regclass, array_agg(id), max(target), max(search_path), min(attname) = '',"
+									" coalesce(to_jsonb(q) ->> 'call', ''), count(*) OVER () = 1 FROM mtm.analyze_queue q WHERE NOT outgoing AND relation ="
+									" (SELECT min(relation) FROM mtm.analyze_queue WHERE NOT outgoing AND relation > %u)"
+									" GROUP BY 1, 7 ORDER BY max(id) LIMIT 1", current));
 	List	   *columns = NIL;
 	ListCell   *lc;
 
-	current = next != NIL ? atooid(linitial(next)) : InvalidOid;
+	current = next != NIL ? atooid(list_nth(next, RELATION)) : InvalidOid;
 	if (next == NIL)
 		return false;
-	*served = psprintf("mtm.analyze_queue WHERE NOT outgoing AND relation = %u AND id = ANY ('%s')", current, (char *) lthird(next));
-	if (strcmp(llast(next), "") != 0)
+	*served = psprintf("mtm.analyze_queue WHERE NOT outgoing AND relation = %u AND id = ANY ('%s')", current, (char *) list_nth(next, IDS));
+	if (strcmp(list_nth(next, ALL_COLUMNS), "t") != 0)
 		foreach(lc, run(psprintf("SELECT attname FROM pg_attribute WHERE attrelid = %u AND attname IN (SELECT attname FROM %s)", current, *served)))
 			columns = lappend(columns, makeString(lfirst(lc)));
-	pgstat_report_activity(STATE_RUNNING, psprintf("ANALYZE %s", (char *) lsecond(next)));
-	analyze_table(columns, lfourth(next), list_nth(next, 4));
+	pgstat_report_activity(STATE_RUNNING, psprintf("ANALYZE %s", (char *) list_nth(next, NAME)));
+	analyze_table(columns, list_nth(next, TARGET), list_nth(next, SEARCH_PATH), list_nth(next, CALL));
+	/* the same table again */
+	if (strcmp(list_nth(next, IS_LAST), "t") != 0)
+		current--;
 	return true;
 }
 
@@ -204,8 +272,8 @@ mtm_analyze_step(const volatile bool *wanted)
 		/* a node that is catching up collects the requests first */
 		if (mtm_serves())
 		{
-			send_requests();
-			goes_on = serve_next_table(&served);
+			goes_on = send_requests();
+			goes_on |= serve_next_requests(&served);
 		}
 	}
 	PG_CATCH();

@@ -33,8 +33,8 @@ extern bool mtm_is_maintenance(Node *stmt);
 typedef void (*MtmRunPart) (Node *part, void *arg);
 extern void mtm_maintenance(Node *stmt, bool top_level, MtmRunPart run, void *arg);
 
-/* analyze.c: after a successful VACUUM or ANALYZE, has the other nodes analyze the same tables.  Returns whether there is any such table. */
-extern bool mtm_analyze_note(const VacuumStmt *stmt);
+/* analyze.c: after a successful VACUUM or ANALYZE, has the other nodes analyze the same tables */
+extern void mtm_analyze_note(const VacuumStmt *stmt);
 
 /* ---- the session's side (session.c) ---- */
 

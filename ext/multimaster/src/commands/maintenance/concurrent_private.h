@@ -151,6 +151,8 @@ typedef struct MtmPart
 extern List *mtm_parts(Node *stmt);
 /* False if PostgreSQL is going to refuse the statement, or to skip all its tables */
 extern bool mtm_parts_are_permitted(Node *stmt, List *parts);
+/* Is the table or index on every node, and with the same contents? */
+extern bool mtm_parts_is_shared(Oid relid);
 /* A VacuumRelation for each table of all nodes that the statement analyzes, as far as the user may */
 extern List *mtm_parts_analyzed(const VacuumStmt *stmt);
 /* The index that CLUSTER uses by default, or InvalidOid */
@@ -182,6 +184,10 @@ extern void mtm_worker_yield(bool untried);
 extern ErrorData *mtm_worker_recover(void);
 /* analyze.c: one step, which leaks into the current context.  Returns the ms until the next, or -1 if there is no work. */
 extern long mtm_analyze_step(const volatile bool *wanted);
+/* Has the other nodes run these statements, with the relation's schema and name as parameters */
+extern void mtm_analyze_note_call(Oid relid, const char *call);
+
+#define MTM_STATISTICS_CALLS_SINCE	10900
 
 /* restored_statistics.c */
 extern void mtm_restored_statistics_init(void);

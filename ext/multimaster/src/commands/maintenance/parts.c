@@ -474,9 +474,8 @@ mtm_parts_are_permitted(Node *stmt, List *parts)
 
 /* ---- the text for the other nodes ---- */
 
-/* Of this database on every node, and with the same contents */
-static bool
-is_shared(Oid relid)
+bool
+mtm_parts_is_shared(Oid relid)
 {
 	Oid			table = get_rel_relkind(relid) == RELKIND_INDEX ? IndexGetRelation(relid, true) : relid;
 	Oid			nsp = get_rel_namespace(relid);
@@ -502,7 +501,7 @@ mtm_parts_analyzed(const VacuumStmt *stmt)
 		const char	kind = get_rel_relkind(table->oid);
 
 		if ((RELKIND_HAS_TABLE_AM(kind) || kind == RELKIND_PARTITIONED_TABLE || kind == RELKIND_FOREIGN_TABLE) &&
-			may_vacuum(table->oid) && is_shared(table->oid))
+			may_vacuum(table->oid) && mtm_parts_is_shared(table->oid))
 			tables = lappend(tables, table);
 	}
 	return tables;
@@ -553,7 +552,7 @@ vacuum_text(const VacuumStmt *stmt)
 		VacuumRelation *rel = lfirst_node(VacuumRelation, lc);
 		Oid			relid = RangeVarGetRelid(rel->relation, NoLock, true);
 
-		if (!OidIsValid(relid) || !is_shared(relid))
+		if (!OidIsValid(relid) || !mtm_parts_is_shared(relid))
 			continue;
 		appendStringInfo(&text, "%s %s", n++ > 0 ? "," : "", qualified_name(relid));
 		foreach(lc2, rel->va_cols)
@@ -577,7 +576,7 @@ cluster_text(const ClusterStmt *stmt)
 	if (stmt->relation == NULL)
 		return text.data;
 	relid = RangeVarGetRelid(stmt->relation, NoLock, true);
-	if (!OidIsValid(relid) || !is_shared(relid))
+	if (!OidIsValid(relid) || !mtm_parts_is_shared(relid))
 		return NULL;
 	appendStringInfo(&text, " %s", qualified_name(relid));
 	/* the partitions' marks are there already; which of them is said by this */
@@ -617,7 +616,7 @@ reindex_text(const ReindexStmt *stmt)
 	{
 		Oid			relid = RangeVarGetRelid(stmt->relation, NoLock, true);
 
-		if (!OidIsValid(relid) || !is_shared(relid))
+		if (!OidIsValid(relid) || !mtm_parts_is_shared(relid))
 			return NULL;
 		name = qualified_name(relid);
 	}

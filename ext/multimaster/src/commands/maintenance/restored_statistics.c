@@ -1,22 +1,23 @@
 /*-------------------------------------------------------------------------
  *
  * restored_statistics.c
- *		Has the other nodes analyze a table whose statistics were restored or cleared here.
+ *		Has the other nodes repeat the calls that restore or clear statistics.
  *
  * From PostgreSQL 18, a dump can contain calls that set a table's statistics, so that the restore needs no ANALYZE.
- * They write the catalogs of one node.  Autovacuum would not make up for that, since it never analyzes a partitioned table.
+ * They write the catalogs of one node, and reach the others as ANALYZE does (analyze.c).  The text of a call has parameters
+ * in place of the schema and the relation, which may have been renamed by then.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "catalog/index.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_type.h"
 #include "funcapi.h"
 #include "nodes/makefuncs.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 
 #include "base/compat/patch.h"
@@ -25,26 +26,37 @@
 
 #if PG_VERSION_NUM >= 180000
 
+/* The values of a column are passed as text, and read with these */
+static const char *const settings[] = {"DateStyle", "IntervalStyle", "TimeZone", "lc_monetary"};
+
 /* PostgreSQL's function has checked the names and the privileges */
 static void
-analyze_elsewhere(Datum schema, Datum name)
+repeat_elsewhere(FunctionCallInfo fcinfo, Datum schema, Datum name, const char *arguments)
 {
-	static bool told = false;
-	VacuumStmt *stmt = makeNode(VacuumStmt);
-	Oid			relid = RangeVarGetRelid(makeRangeVar(TextDatumGetCString(schema), TextDatumGetCString(name), -1), NoLock, true);
+	const Oid	relid = RangeVarGetRelid(makeRangeVar(TextDatumGetCString(schema), TextDatumGetCString(name), -1), NoLock, true);
+	StringInfoData call;
 
-	/* the statistics of an index's expressions are collected with its table */
-	if (OidIsValid(IndexGetRelation(relid, true)))
-		relid = IndexGetRelation(relid, true);
-	if (!OidIsValid(relid) || !mtm_capture_active())
+	if (!OidIsValid(relid) || !mtm_capture_active() || mtm_am_builder)
 		return;
-	stmt->rels = list_make1(makeVacuumRelation(makeRangeVar(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid), -1), InvalidOid, NIL));
-	if (!mtm_analyze_note(stmt) || told)
-		return;
-	told = true;
-	ereport(NOTICE,
-			(errmsg("statistics are set on this node only"),
-			 errdetail("The other nodes analyze these tables in the background.")));
+	initStringInfo(&call);
+	for (size_t i = 0; i < lengthof(settings); i++)
+		appendStringInfo(&call, "SET LOCAL %s = %s; ", settings[i], quote_literal_cstr(GetConfigOption(settings[i], false, false)));
+	appendStringInfo(&call, "SELECT pg_catalog.%s(%s)", get_func_name(fcinfo->flinfo->fn_oid), arguments);
+	mtm_analyze_note_call(relid, call.data);
+}
+
+static char *
+literal(Datum value, Oid type)
+{
+	Oid			output;
+	bool		is_varlena;
+	const int	level = mtm_text_settings_begin();
+	char	   *text;
+
+	getTypeOutputInfo(type, &output, &is_varlena);
+	text = psprintf("%s::%s", quote_literal_cstr(OidOutputFunctionCall(output, value)), format_type_be_qualified(type));
+	mtm_text_settings_end(level);
+	return text;
 }
 
 /* The arguments are pairs of a name and a value */
@@ -54,6 +66,7 @@ restore(PGFunction original, FunctionCallInfo fcinfo)
 	const Datum result = original(fcinfo);
 	Datum		schema = (Datum) 0;
 	Datum		name = (Datum) 0;
+	char	   *arguments = "'schemaname', $1, 'relname', $2";
 	Datum	   *values;
 	Oid		   *types;
 	bool	   *nulls;
@@ -61,25 +74,32 @@ restore(PGFunction original, FunctionCallInfo fcinfo)
 
 	for (int i = 0; i + 1 < n; i += 2)
 	{
-		const char *argument = !nulls[i + 1] && types[i + 1] == TEXTOID ? TextDatumGetCString(values[i]) : "";
+		const char *argument = TextDatumGetCString(values[i]);
+		const Oid	type = types[i + 1];
 
-		if (pg_strcasecmp(argument, "schemaname") == 0)
+		/* PostgreSQL has ignored the others */
+		if (nulls[i + 1] || !(type == TEXTOID || type == BOOLOID || type == INT2OID || type == INT4OID || type == FLOAT4OID || type == FLOAT4ARRAYOID))
+			continue;
+		if (type == TEXTOID && pg_strcasecmp(argument, "schemaname") == 0)
 			schema = values[i + 1];
-		else if (pg_strcasecmp(argument, "relname") == 0)
+		else if (type == TEXTOID && pg_strcasecmp(argument, "relname") == 0)
 			name = values[i + 1];
+		else
+			arguments = psprintf("%s, %s, %s", arguments, quote_literal_cstr(argument), literal(values[i + 1], type));
 	}
 	if (schema != (Datum) 0 && name != (Datum) 0)
-		analyze_elsewhere(schema, name);
+		repeat_elsewhere(fcinfo, schema, name, arguments);
 	return result;
 }
 
+/* PostgreSQL's function refuses nulls */
 static Datum
 clear(PGFunction original, FunctionCallInfo fcinfo)
 {
 	const Datum result = original(fcinfo);
 
-	if (!PG_ARGISNULL(0) && !PG_ARGISNULL(1))
-		analyze_elsewhere(PG_GETARG_DATUM(0), PG_GETARG_DATUM(1));
+	repeat_elsewhere(fcinfo, PG_GETARG_DATUM(0), PG_GETARG_DATUM(1), PG_NARGS() == 2 ? "$1, $2" :
+					 psprintf("$1, $2, %s, %s", literal(PG_GETARG_DATUM(2), TEXTOID), literal(PG_GETARG_DATUM(3), BOOLOID)));
 	return result;
 }
 
