@@ -18,10 +18,11 @@ from progress import Progress
 from servers import Server
 
 WEIGHTS = {"kill": 3, "restart": 3, "pause": 3, "isolate": 3, "unplug": 2, "cut_one_way": 1, "cut_link": 1,
-           "terminate_session": 2, "terminate_worker": 4, "cancel": 2, "switchover": 2, "rebuild": 1}
+           "terminate_session": 2, "terminate_worker": 4, "cancel": 2, "switchover": 2, "rebuild": 1,
+           "down": 0}
 
 # These also apply to the referee.
-MACHINE_FAULTS = ("kill", "restart", "pause", "isolate", "unplug", "cut_one_way", "cut_link")
+MACHINE_FAULTS = ("kill", "restart", "pause", "isolate", "unplug", "cut_one_way", "cut_link", "down")
 
 # The others notice some of these outages only afterwards, because they are shorter than heartbeat_recv_timeout.
 OUTAGE_SECONDS = (0.5, 1, 3, 7, 12)
@@ -47,7 +48,7 @@ class Fault:
 def schedule(options: Options) -> Iterator[list[Fault]]:
     """Yields rounds of one or two faults of one member.  The second hits it while it recovers from the first."""
     dice = random.Random(options.seed)
-    kinds = [kind for kind in WEIGHTS if kind not in options.without]
+    kinds = [kind for kind in WEIGHTS if WEIGHTS[kind] and kind not in options.without]
     if options.topology == STOCK or not kinds:
         return
     drawn = (dice.choices(kinds, [WEIGHTS[kind] for kind in kinds], k=dice.choice([1, 1, 2])) for _ in itertools.count())
@@ -98,6 +99,12 @@ class Injection:
     def restart(self) -> None:
         self.victim.stop()
         self._outage()
+        self.victim.start()
+
+    def down(self) -> None:
+        self.victim.stop()
+        time.sleep(LONG_OUTAGE_SECONDS)
+        self.progress.all_workloads_advance()
         self.victim.start()
 
     def pause(self) -> None:

@@ -94,6 +94,12 @@ class Progress:
 
         self.wait_until("the majority does not commit during the fault", obstacles)
 
+    def all_workloads_advance(self) -> None:
+        before = [client.successes for client in self.clients]
+        names = {client.workload.name for client in self.clients}
+        self.wait_until("clients do not succeed while a member is down", lambda: sorted(
+            names - {client.workload.name for client, count in zip(self.clients, before) if client.successes > count}))
+
     def all_routes_commit(self) -> None:
         for route in self.deployment.routes:
             self.wait_until("a commit fails", lambda: self._probe(route))
