@@ -124,9 +124,9 @@ OTHERS = [
     ddl("GRANT {r}team TO {r}lease", "lease", "team"),
     ddl("DROP ROLE {r}lease", redefines="lease"),
     write("TRUNCATE spare"),
-    write("LOCK TABLE spare IN SHARE MODE"),
+    Statement("LOCK TABLE spare IN SHARE MODE", targets=frozenset({"spare"})),
     write("ANALYZE item"),
-    write("REINDEX TABLE spare"),
+    Statement("REINDEX TABLE spare", targets=frozenset({"spare"})),
     maintenance("VACUUM (ANALYZE) item"),
     maintenance("VACUUM FULL spare"),
     maintenance("CLUSTER spare USING spare_pkey"),
@@ -140,7 +140,9 @@ def has_ddl(statement):
 
 
 def have_same_target(one, other):
-    return bool(one.targets & other.targets) or ("schema" in one.targets | other.targets and has_ddl(one) and has_ddl(other))
+    if "REINDEX" in one.sql + other.sql:
+        return bool(one.targets & other.targets)
+    return has_ddl(one) and has_ddl(other) and bool(one.targets & other.targets or "schema" in one.targets | other.targets)
 
 
 def renames_label_in_use(one, other):
@@ -152,7 +154,7 @@ def renames_label_in_use(one, other):
 EXTRA_WAITS = {
     "DDL that can reach objects which it does not name waits for other open DDL, and the reverse":
         lambda first, second: has_ddl(first) and has_ddl(second) and (first.exclusive or second.exclusive),
-    "DDL waits for open DDL on the same object, or on its schema":
+    "DDL waits for open DDL on the same object or on its schema, and REINDEX has its table to itself":
         have_same_target,
     "Rows are sent with the labels of enums, so renaming one waits for the writers of its tables, and the reverse":
         lambda first, second: renames_label_in_use(first, second) or renames_label_in_use(second, first),

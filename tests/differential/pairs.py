@@ -109,8 +109,9 @@ def judge(pair, ours, theirs):
         return pair.reason(EXTRA_WAITS)
     if (ours.first, theirs.first) == ("40001", None) and ours.second == theirs.second and pair.reason(EXTRA_FAILURES):
         return pair.reason(EXTRA_FAILURES)
-    # One server lets the second of two updates of a catalog row fail with an internal error.
-    if ours.first != theirs.first or (ours.second != theirs.second and (theirs.second, ours.second) != ("XX000", None)):
+    # One server lets the second of two writers of a catalog row fail, with an internal error or a unique violation.
+    spared = ours.second is None and (theirs.second == "XX000" or (theirs.second == "23505" and pair.second.is_ddl and '"pg_' in theirs.messages))
+    if ours.first != theirs.first or (ours.second != theirs.second and not spared):
         raise wrong("it ends differently")
     if ours.contents != theirs.contents:
         raise wrong("the rows differ")

@@ -31,6 +31,9 @@ for my $write ("INSERT INTO audit VALUES ('ann')", "INSERT INTO audit VALUES (NU
 	$c->home->query(1, $_) for 'ALTER ROLE bystander RENAME TO other', 'DROP ROLE other', 'CREATE ROLE bystander', 'ALTER ROLE ann NOINHERIT';
 	is($writer->state('COMMIT'), '', 'but not with other changes of roles');
 }
+$writer->query('BEGIN; GRANT SELECT ON audit TO bystander');
+$c->home->query(1, 'ALTER ROLE bystander RENAME TO other');
+is($writer->state('COMMIT'), '40001', 'DDL that names a renamed role can be retried');
 $c->everywhere_is($stored, "ann\nann\nann=r/postgres", 'all nodes have what was acknowledged');
 
 done_testing();

@@ -249,6 +249,17 @@ $c->query(1, "SELECT pg_terminate_backend($victim->{backend})");
 is(($c->try(3, "SET statement_timeout = '$TIMEOUT s'; DELETE FROM t WHERE id = -1"))[1], '', 'terminating the session frees the table');
 $gate->query('SELECT pg_advisory_unlock(65)');
 
+# --- statement_timeout applies to each node's turn
+
+$c->query(1, q{CREATE FUNCTION slow(id int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS $$
+	BEGIN PERFORM pg_sleep(2); RETURN id; END $$;
+	CREATE TABLE slow (id int); INSERT INTO slow VALUES (1); CREATE INDEX ON slow (slow(id))});
+is($c->session(1, setup => ["SET statement_timeout = '5s'"])->state('REINDEX TABLE slow'), '', 'three turns may take longer than the timeout');
+$gate = close_gate(2);
+is($c->session(1, setup => ["SET statement_timeout = '1s'"])->state('REINDEX TABLE t'), '57014', 'a node that takes much longer may not');
+$gate->query('SELECT pg_advisory_unlock(65)');
+$c->query(1, 'DROP TABLE slow');
+
 # --- one at a time
 
 $gate = close_gate(1);

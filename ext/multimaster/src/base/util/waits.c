@@ -285,7 +285,20 @@ mtm_report_no_work(void)
 	pgstat_report_activity(STATE_UNDEFINED, NULL);
 }
 
-/* ---- statement_timeout during a commit ---- */
+/* ---- statement_timeout while other nodes repeat the work ---- */
+
+static void
+start_timer(int64 ran_ms)
+{
+	enable_timeout_after(STATEMENT_TIMEOUT, (int) Min(StatementTimeout + 2 * ran_ms, PG_INT32_MAX));
+}
+
+void
+mtm_statement_timer_restart(void)
+{
+	if (StatementTimeout > 0 && get_timeout_active(STATEMENT_TIMEOUT))
+		start_timer(TimestampDifferenceMilliseconds(get_timeout_start_time(STATEMENT_TIMEOUT), GetCurrentTimestamp()));
+}
 
 void
 mtm_statement_timer_resume(void)
@@ -302,7 +315,7 @@ mtm_statement_timer_resume(void)
 		ran_ms = TimestampDifferenceMilliseconds(GetCurrentTransactionStartTimestamp(), GetCurrentTimestamp());
 	timed = mtm_proc_lxid(MyProc);
 	timer_resumed = true;
-	enable_timeout_after(STATEMENT_TIMEOUT, (int) Min(StatementTimeout + 2 * ran_ms, PG_INT32_MAX));
+	start_timer(ran_ms);
 }
 
 void

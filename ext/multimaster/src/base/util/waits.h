@@ -105,5 +105,7 @@ extern void mtm_report_no_work(void);
  */
 extern void mtm_statement_timer_resume(void);
 extern void mtm_statement_timer_stop(void);
+/* The same limit, when another node repeats within the statement what has been done since the timer was started */
+extern void mtm_statement_timer_restart(void);
 
 #endif							/* MTM_WAITS_H */

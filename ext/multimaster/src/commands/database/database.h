@@ -78,7 +78,10 @@ extern void mtm_db_keys_exclude_ddl(void);
 /* The steps of a commit: before its keys are collected, and before and after the other nodes execute it */
 extern void mtm_db_keys_add(void);
 extern void mtm_db_keys_lock(void);
+extern void mtm_db_keys_note_applied(void);
 extern void mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewhere);
+/* Raises a serialization failure if this node has committed a change of a role that conflicts with this transaction */
+extern void mtm_db_keys_check(bool executed_elsewhere);
 
 #define MTM_ROLES_KEY	UINT64CONST(0x6d746d20726f6c65)
 

@@ -205,31 +205,40 @@ mtm_db_keys_add(void)
 void
 mtm_db_keys_lock(void)
 {
-	if (!mine.needs_lock)
+	if (!mine.needs_lock || mine.has_lock)
 		return;
-	if (!mine.has_lock)
-	{
-		claim(MTM_ROLES_KEY, effects[mine.effect].key_mode);
-		/* a prepared transaction must not keep it */
-		LockSharedObjectForSession(DatabaseRelationId, InvalidOid, ROLES_LOCK, effects[mine.effect].lock_mode);
-		mine.has_lock = true;
-	}
-	mine.locked_seen = mtm_txn_seen_now();
+	claim(MTM_ROLES_KEY, effects[mine.effect].key_mode);
+	/* a prepared transaction must not keep it */
+	LockSharedObjectForSession(DatabaseRelationId, InvalidOid, ROLES_LOCK, effects[mine.effect].lock_mode);
+	mine.has_lock = true;
 }
 
 void
-mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewhere)
+mtm_db_keys_note_applied(void)
+{
+	if (mine.has_lock)
+		mine.locked_seen = mtm_txn_seen_now();
+}
+
+void
+mtm_db_keys_check(bool executed_elsewhere)
 {
 	const Effect harmful = executed_elsewhere ? RENAMES : effects[mine.effect].conflicts_with;
 
-	if (!mine.has_lock || !mine.has_statements)
-		return;
-	if (pg_atomic_read_u64(&commits[harmful]) != mine.commits[harmful])
+	if (mine.has_lock && mine.has_statements && pg_atomic_read_u64(&commits[harmful]) != mine.commits[harmful])
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 				 errmsg("could not serialize access due to concurrent DDL"),
 				 errdetail("This transaction overlaps with another one on this node, and one of them changes a role or a database."),
 				 errhint("The transaction might succeed if retried.")));
+}
+
+void
+mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewhere)
+{
+	if (!mine.has_lock || !mine.has_statements)
+		return;
+	mtm_db_keys_check(executed_elsewhere);
 	for (unsigned k = 0; executed_elsewhere && k < n_keys; k++)
 	{
 		if (keys[k].hash == MTM_ROLES_KEY)

@@ -229,7 +229,8 @@ add_default_privileges(MtmFootprint *footprint, const AlterDefaultPrivilegesStmt
 
 	foreach(lc, stmt->options)
 		*(strcmp(lfirst_node(DefElem, lc)->defname, "schemas") == 0 ? &schemas : &roles) = (List *) lfirst_node(DefElem, lc)->arg;
-	footprint->redefines = footprint->changes_all = true;
+	/* it redefines no name: the digest shows whether overlapping DDL would get other privileges */
+	footprint->changes_all = true;
 	footprint->role_defaults = schemas == NIL;
 	foreach(lc, schemas)
 	{

@@ -477,6 +477,7 @@ run_on_others(MtmInTurn *turn, int64 id, const char *text)
 		}
 		if (turn->error_node != node)
 		{
+			mtm_statement_timer_restart();
 			mtm_locker_await_builders(UINT32_C(1) << node);
 			wait_for(turn, node, id);
 			mtm_locker_await_builders(0);

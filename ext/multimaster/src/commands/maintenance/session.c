@@ -407,6 +407,7 @@ make_valid(Oid index)
 	const Form_pg_index form = mtm_index_form(index);
 	const int	isolation = XactIsoLevel;
 
+	mtm_statement_timer_restart();
 	mtm_statement_timer_resume();
 	/* Each search for duplicates takes the transaction snapshot, which must be new.  No query of the user follows. */
 	if (form->indisunique)

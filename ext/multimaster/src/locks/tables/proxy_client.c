@@ -34,6 +34,8 @@
 #define INTERRUPT_MS		1000
 /* Sessions that may be connected while they have no lock yet, so that a lock queue cannot use up the connections */
 #define MAX_PREPARED		4
+/* A short lock_timeout is meant to protect the table's users, and must not fail a statement that only has to connect */
+#define MIN_PREPARE_MS		2000
 
 #define FOR_EACH_PROXY(p)	for (Proxy *p = proxies + 1; (p) <= proxies + MTM_MAX_NODES; (p)++)
 
@@ -177,7 +179,7 @@ mtm_proxies_prepare(MtmTableRequest request)
 		return;
 	}
 	if (LockTimeout > 0)
-		request.deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), LockTimeout);
+		request.deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), Max(LockTimeout, MIN_PREPARE_MS));
 	connect_all(&request);
 	if (!mtm_claims_apply())
 		return;

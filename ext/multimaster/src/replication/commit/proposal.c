@@ -271,8 +271,7 @@ send_proposal(uint32 attempt, uint32 streamed, struct cert_key *template, unsign
 	/* before the turn, which a slow holder of that lock takes later */
 	mtm_db_keys_lock();
 	mtm_past_ddl_check(template, n_keys, attempt);
-	/* again, to note what has been applied while that has waited */
-	mtm_db_keys_lock();
+	mtm_db_keys_note_applied();
 	if (!mtm_ship(&e.txid, attempt, &current.fragments, &e.n_fragments, &left))
 		return false;
 	MTM_POINT("commit-shipped");
