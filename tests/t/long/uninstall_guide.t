@@ -24,6 +24,12 @@ for my $database (map { $c->in_database($_) } @databases)
 	$database->query($_, $insert) for $c->nodes;
 }
 $c->query(1, 'SET multimaster.read_consistency = strong; SELECT 1 FROM orders LIMIT 1');
+my $id;
+for my $writer (1, 2, 3)
+{
+	$c->set_leader($writer);
+	$id = $c->query($writer, 'SELECT txid_current()');
+}
 $c->compare_nodes;
 $c->stop($_) for 2, 3;
 is(($c->in_database('home')->try_anyway(1, $leave))[1], '', 'the node leaves the cluster');
@@ -33,12 +39,17 @@ for my $name (split /\n/, $c->query(1, 'SELECT datname FROM pg_database WHERE da
 	is(($c->in_database($name)->try(1, $_))[1], '', "$name: " . substr($_, 0, 26))
 	  for $advance, 'DROP EXTENSION multimaster', "ALTER DATABASE $name RESET ALL";
 }
+my $epoch = $c->query(1, $guide =~ /`(SELECT .*txid_current.*?)`/);
+$c->query(1, 'ALTER ROLE CURRENT_USER IN DATABASE home RESET mtm.xid_epochs');
 $c->stop(1);
 
 my $directory = "$c->{dir}/node1";
-my @pg_ctl = ($> == 0 ? qw(runuser -u postgres --) : (), pg_program('pg_ctl'), '-D', $directory, '-l', "$directory/standalone.log");
+my @as_owner = $> == 0 ? qw(runuser -u postgres --) : ();
+is((run_program(@as_owner, pg_program('pg_resetwal'), "--epoch=$epoch", $directory))[0], 0, 'the epoch is raised');
+my @pg_ctl = (@as_owner, pg_program('pg_ctl'), '-D', $directory, '-l', "$directory/standalone.log");
 is((run_program(@pg_ctl, '-o', '-c shared_preload_libraries=', 'start'))[0], 0, 'the server starts without the library');
 is($c->in_database($_)->query(1, "$insert; SELECT count(*) FROM orders"), 8000, "$_ has its rows, and accepts more") for @databases;
+cmp_ok($c->query(1, 'SELECT txid_current()'), '>', $id, 'its transaction IDs are above those of the last writer');
 my ($code, $dump) = run_program(pg_program('pg_dumpall'), '--schema-only', '-d', $c->uri(1));
 is($code, 0, 'it can be dumped');
 is_deeply([ grep { /multimaster|\bmtm\b/ } split /\n/, $dump ], [], 'and nothing of multimaster is left');
