@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 EXTENSIONS = "CREATE SCHEMA ext; CREATE EXTENSION hstore SCHEMA ext; CREATE EXTENSION citext SCHEMA ext; CREATE EXTENSION unaccent SCHEMA ext"
 ROLES = "CREATE ROLE {r}reader; CREATE ROLE {r}team; CREATE ROLE {r}lease LOGIN"
+ROLE_NAMES = frozenset({"reader", "team", "lease"})
 PLAIN = "FUNCTION {s}.plain(text) RETURNS text IMMUTABLE LANGUAGE sql AS $$SELECT {s}.helper(ext.unaccent('ext.unaccent', $1))$$"
 OBJECTS = f"""
     CREATE SCHEMA {{s}};
@@ -110,7 +111,7 @@ OTHERS = [
     ddl("ALTER SCHEMA {s}_old RENAME TO {s}_older", exclusive=True),
     ddl("ALTER DOMAIN positive ADD CHECK (VALUE > 0)", redefines="positive", exclusive=True),
     ddl("ALTER TEXT SEARCH CONFIGURATION words ALTER MAPPING FOR word WITH english_stem", redefines="words", exclusive=True),
-    ddl("DROP OWNED BY {r}lease", exclusive=True),
+    ddl("DROP OWNED BY {r}lease", "lease", exclusive=True),
     ddl("GRANT SELECT ON spare TO {r}reader", "spare", "reader"),
     ddl("GRANT SELECT ON ALL TABLES IN SCHEMA {s} TO {r}reader", "schema", "reader"),
     ddl("GRANT USAGE ON SCHEMA {s} TO {r}reader", "schema", "reader"),
@@ -150,7 +151,7 @@ def renames_label_in_use(one, other):
 
 
 # The manual's list of what differs on the writer port has the same entries.  Each is a reason, and a test of the open
-# transaction and the later statement, which are in the same database.
+# transaction and the later statement, which are in the same database or about the same role.
 EXTRA_WAITS = {
     "DDL that can reach objects which it does not name waits for other open DDL, and the reverse":
         lambda first, second: has_ddl(first) and has_ddl(second) and (first.exclusive or second.exclusive),

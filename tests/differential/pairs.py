@@ -18,7 +18,7 @@ from pathlib import Path
 from history import Failure
 from main import interrupted
 from mode_sync.execute import settle
-from pair_statements import CONTENTS, EXTENSIONS, EXTRA_FAILURES, EXTRA_WAITS, OBJECTS, OTHERS, ROLES, WRITES, Statement
+from pair_statements import CONTENTS, EXTENSIONS, EXTRA_FAILURES, EXTRA_WAITS, OBJECTS, OTHERS, ROLE_NAMES, ROLES, WRITES, Statement
 from servers import Cluster, Stock, mtm
 from session import PATIENCE, Session, SqlError
 
@@ -41,8 +41,8 @@ class Pair:
         return f"BEGIN; {self.fill(self.first.sql)} | in {self.database}: {self.fill(self.second.sql)} | COMMIT"
 
     def reason(self, exceptions):
-        return next((reason for reason, applies in exceptions.items()
-                     if self.database == DATABASES[0] and applies(self.first, self.second)), None)
+        related = self.database == DATABASES[0] or ROLE_NAMES & self.first.uses & self.second.uses
+        return next((reason for reason, applies in exceptions.items() if related and applies(self.first, self.second)), None)
 
 
 @dataclass
@@ -62,6 +62,14 @@ def generate(seed, count):
         first = choice.choice(choice.choice((WRITES, [statement for statement in OTHERS if statement.in_block])))
         second = choice.choice(OTHERS if choice.random() < 0.8 else WRITES)
         yield Pair(first, second, choice.choices(DATABASES, (4, 1))[0], f"s{seed}_{number}")
+
+
+def enumerate_pairs(seed, count):
+    """The consecutive seeds from 1 on cover all pairs."""
+    statements = WRITES + OTHERS
+    pairs = [(first, second, database) for database in DATABASES for first in statements if first.in_block for second in statements]
+    for number, pair in enumerate(pairs[(seed - 1) * count:seed * count]):
+        yield Pair(*pair, f"s{seed}_{number}")
 
 
 def attempt(session, sql):
@@ -110,8 +118,9 @@ def judge(pair, ours, theirs):
     if (ours.first, theirs.first) == ("40001", None) and ours.second == theirs.second and pair.reason(EXTRA_FAILURES):
         return pair.reason(EXTRA_FAILURES)
     # One server lets the second of two writers of a catalog row fail, with an internal error or a unique violation.
-    spared = ours.second is None and (theirs.second == "XX000" or (theirs.second == "23505" and pair.second.is_ddl and '"pg_' in theirs.messages))
-    if ours.first != theirs.first or (ours.second != theirs.second and not spared):
+    # We may do better, and succeed or say which object exists or is missing.
+    raced = theirs.second == "XX000" or (theirs.second == "23505" and pair.second.is_ddl and '"pg_' in theirs.messages)
+    if ours.first != theirs.first or (ours.second != theirs.second and not (raced and (ours.second or "42").startswith("42"))):
         raise wrong("it ends differently")
     if ours.contents != theirs.contents:
         raise wrong("the rows differ")
@@ -123,6 +132,7 @@ def parse_arguments():
     parser.add_argument("--first", type=int, default=1, help="first seed")
     parser.add_argument("--seeds", type=int, default=1, help="number of seeds")
     parser.add_argument("--pairs", type=int, default=20, help="for each seed")
+    parser.add_argument("--in-order", action="store_true", help="the seeds number the parts of a list of all pairs")
     parser.add_argument("--down", action="store_true", help="another node is down until the end of each seed")
     return parser.parse_args()
 
@@ -155,7 +165,7 @@ def main():
                 wrong = 0
                 if arguments.down:
                     cluster.stop(3)
-                for pair in generate(seed, arguments.pairs):
+                for pair in (enumerate_pairs if arguments.in_order else generate)(seed, arguments.pairs):
                     theirs = run(pair, stock, pool, PATIENCE)
                     ours = run(pair, writer, pool, GLANCE if theirs.waits or pair.reason(EXTRA_WAITS) else PATIENCE / 6)
                     try:

@@ -34,6 +34,9 @@ for my $write ("INSERT INTO audit VALUES ('ann')", "INSERT INTO audit VALUES (NU
 $writer->query('BEGIN; GRANT SELECT ON audit TO bystander');
 $c->home->query(1, 'ALTER ROLE bystander RENAME TO other');
 is($writer->state('COMMIT'), '40001', 'DDL that names a renamed role can be retried');
+$writer->query('BEGIN; GRANT ann TO other');
+$c->home->query(1, 'DROP ROLE other');
+is($writer->state('COMMIT'), '40001', 'and so can DDL that names a dropped one');
 $c->everywhere_is($stored, "ann\nann\nann=r/postgres", 'all nodes have what was acknowledged');
 
 done_testing();

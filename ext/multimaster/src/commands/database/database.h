@@ -80,8 +80,8 @@ extern void mtm_db_keys_add(void);
 extern void mtm_db_keys_lock(void);
 extern void mtm_db_keys_note_applied(void);
 extern void mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewhere);
-/* Raises a serialization failure if this node has committed a change of a role that conflicts with this transaction */
-extern void mtm_db_keys_check(bool executed_elsewhere);
+/* Another node has missed an object.  Raises a serialization failure if that may be a role which was dropped or renamed here. */
+extern void mtm_db_keys_check_missing(void);
 
 #define MTM_ROLES_KEY	UINT64CONST(0x6d746d20726f6c65)
 

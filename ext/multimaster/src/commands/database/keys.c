@@ -220,11 +220,9 @@ mtm_db_keys_note_applied(void)
 		mine.locked_seen = mtm_txn_seen_now();
 }
 
-void
-mtm_db_keys_check(bool executed_elsewhere)
+static void
+check_commits(Effect harmful)
 {
-	const Effect harmful = executed_elsewhere ? RENAMES : effects[mine.effect].conflicts_with;
-
 	if (mine.has_lock && mine.has_statements && pg_atomic_read_u64(&commits[harmful]) != mine.commits[harmful])
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
@@ -234,11 +232,17 @@ mtm_db_keys_check(bool executed_elsewhere)
 }
 
 void
+mtm_db_keys_check_missing(void)
+{
+	check_commits(RESTRICTS);
+}
+
+void
 mtm_db_keys_advance(struct cert_key *keys, unsigned n_keys, bool executed_elsewhere)
 {
 	if (!mine.has_lock || !mine.has_statements)
 		return;
-	mtm_db_keys_check(executed_elsewhere);
+	check_commits(executed_elsewhere ? RENAMES : effects[mine.effect].conflicts_with);
 	for (unsigned k = 0; executed_elsewhere && k < n_keys; k++)
 	{
 		if (keys[k].hash == MTM_ROLES_KEY)

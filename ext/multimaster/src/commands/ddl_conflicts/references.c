@@ -148,7 +148,9 @@ open_statement(Node *node, Walk *walk)
 		IsA(node, CompositeTypeStmt) ? AS(CompositeTypeStmt)->coldeflist :
 		IsA(node, CreatePolicyStmt) ? list_make2(AS(CreatePolicyStmt)->qual, AS(CreatePolicyStmt)->with_check) :
 		IsA(node, CreateStmt) ? list_make3(AS(CreateStmt)->relation, AS(CreateStmt)->tableElts, parts) :
-		IsA(node, CreateFunctionStmt) ? AS(CreateFunctionStmt)->parameters :
+		IsA(node, CreateFunctionStmt) ? list_make2(makeRangeVarFromNameList(AS(CreateFunctionStmt)->funcname), AS(CreateFunctionStmt)->parameters) :
+		IsA(node, CreateEnumStmt) ? list_make1(makeRangeVarFromNameList(AS(CreateEnumStmt)->typeName)) :
+		IsA(node, CreateSeqStmt) ? list_make1(AS(CreateSeqStmt)->sequence) :
 		IsA(node, GrantStmt) ? AS(GrantStmt)->privileges :
 		IsA(node, CreateTableAsStmt) && AS(CreateTableAsStmt)->objtype == OBJECT_MATVIEW ? list_make1(AS(CreateTableAsStmt)->query) :
 		IsA(node, IndexStmt) ? list_make3(AS(IndexStmt)->indexParams, AS(IndexStmt)->indexIncludingParams, AS(IndexStmt)->whereClause) :

@@ -182,8 +182,6 @@ mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt)
 void
 mtm_past_ddl_refused(int node, const char *message)
 {
-	/* a role that it names may have been renamed in another database */
-	mtm_db_keys_check(true);
 	/* P4: that node may have applied DDL while it was at work */
 	if (compared.slow && compared.upto != 0)
 	{

@@ -219,6 +219,8 @@ raise_refusal(const TrialWait *wait)
 				 errdetail("On node %d: %s", wait->refused_by, wait->detail),
 				 strstr(wait->detail, "other session") != NULL ? mtm_db_errhint_in_use() : 0));
 	mtm_past_ddl_refused(wait->refused_by, wait->message);
+	if (wait->sqlstate == ERRCODE_UNDEFINED_OBJECT)
+		mtm_db_keys_check_missing();
 	/* Its rows may differ only by a conflicting commit that has yet to doom us. */
 	if (wait->sqlstate == ERRCODE_DATA_CORRUPTED)
 	{
