@@ -190,7 +190,11 @@ isnt($c->query($_, $file), $before[ $_ - 1 ], "REINDEX INDEX CONCURRENTLY on nod
 $c->query(3, 'REINDEX SCHEMA public');
 isnt($c->query($_, $file), $before[ $_ - 1 ], "REINDEX SCHEMA on node $_") for $c->nodes;
 @before = map { $c->query($_, $file) } $c->nodes;
+my $catalog = "SELECT pg_relation_filenode('pg_class_oid_index')";
+my @catalog = map { $c->query($_, $catalog) } $c->nodes;
 $c->query(3, 'REINDEX DATABASE mydb');
+is(scalar(grep { $c->query($_, $catalog) == $catalog[ $_ - 1 ] } $c->nodes), postgres_version() >= 16 ? 3 : 0,
+	'from PostgreSQL 16 on, REINDEX DATABASE leaves the catalogs alone');
 isnt($c->query($_, $file), $before[ $_ - 1 ], "REINDEX DATABASE on node $_") for $c->nodes;
 
 # --- what is of one node stays there

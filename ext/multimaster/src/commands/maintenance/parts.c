@@ -411,7 +411,8 @@ reindex_many(const ReindexStmt *stmt)
 		MtmPart    *part;
 
 		if ((OidIsValid(nsp) && get_rel_namespace(relid) != nsp) || !has_indexes(relid) ||
-			(stmt->kind == REINDEX_OBJECT_SYSTEM && !IsCatalogRelationOid(relid)))
+			(stmt->kind == REINDEX_OBJECT_SYSTEM && !IsCatalogRelationOid(relid)) ||
+			(stmt->kind == REINDEX_OBJECT_DATABASE && PG_VERSION_NUM >= 160000 && IsCatalogRelationOid(relid)))
 			continue;
 		/* which tables may be moved is left to PostgreSQL */
 		if (moves && (relid < FirstNormalObjectId || !mtm_may_maintain(relid, GetUserId())))
