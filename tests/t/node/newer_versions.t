@@ -52,6 +52,14 @@ is($c->query(2, q{SELECT count(*) > 0, count(*) FILTER (WHERE name <> 'psql') FR
 	'it notes the sessions of clients only');
 $c->query(1, 'DROP EVENT TRIGGER note');
 
+# --- transaction_timeout leaves the other nodes time to repeat the work
+
+$c->query(1, q{CREATE FUNCTION slow(id int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS 'BEGIN PERFORM pg_sleep(3); RETURN id; END';
+	CREATE TABLE slow AS SELECT 1 AS id});
+my $limited = $c->session(1, setup => ["SET transaction_timeout = '5s'"]);
+is($limited->state($_), '', "$_ may take longer than it allows one node") for 'CREATE INDEX ON slow (slow(id))', 'REINDEX TABLE slow';
+$c->query(1, 'DROP TABLE slow');
+
 # --- a commit that takes longer than transaction_timeout is a commit
 
 $c->set_leader(1);
@@ -60,7 +68,7 @@ my @others = map { $c->pids($_) } 2, 3;
 kill 'STOP', @others;
 $s->send('INSERT INTO t VALUES (1)');
 $c->wait_until_in_commit($s);
-sleep $TIMEOUT_S + 1;
+sleep $TIMEOUT_S + 2;
 kill 'CONT', @others;
 is(($s->receive)[1], '', 'the client is told of the commit');
 is($s->query('SELECT count(*) FROM t'), '1', 'and its session goes on');

@@ -285,19 +285,34 @@ mtm_report_no_work(void)
 	pgstat_report_activity(STATE_UNDEFINED, NULL);
 }
 
-/* ---- statement_timeout while other nodes repeat the work ---- */
+/* ---- timeouts while other nodes repeat the work ---- */
 
 static void
-start_timer(int64 ran_ms)
+start_timer(TimeoutId timer, int setting, int64 ran_ms)
 {
-	enable_timeout_after(STATEMENT_TIMEOUT, (int) Min(StatementTimeout + 2 * ran_ms, PG_INT32_MAX));
+	enable_timeout_after(timer, (int) Min(setting + 2 * ran_ms, PG_INT32_MAX));
+}
+
+static void
+restart_timer(TimeoutId timer, int setting)
+{
+	if (setting > 0 && get_timeout_active(timer))
+		start_timer(timer, setting, TimestampDifferenceMilliseconds(get_timeout_start_time(timer), GetCurrentTimestamp()));
+}
+
+void
+mtm_transaction_timer_restart(void)
+{
+#if PG_VERSION_NUM >= 170000
+	restart_timer(TRANSACTION_TIMEOUT, TransactionTimeout);
+#endif
 }
 
 void
 mtm_statement_timer_restart(void)
 {
-	if (StatementTimeout > 0 && get_timeout_active(STATEMENT_TIMEOUT))
-		start_timer(TimestampDifferenceMilliseconds(get_timeout_start_time(STATEMENT_TIMEOUT), GetCurrentTimestamp()));
+	restart_timer(STATEMENT_TIMEOUT, StatementTimeout);
+	mtm_transaction_timer_restart();
 }
 
 void
@@ -315,7 +330,7 @@ mtm_statement_timer_resume(void)
 		ran_ms = TimestampDifferenceMilliseconds(GetCurrentTransactionStartTimestamp(), GetCurrentTimestamp());
 	timed = mtm_proc_lxid(MyProc);
 	timer_resumed = true;
-	start_timer(ran_ms);
+	start_timer(STATEMENT_TIMEOUT, StatementTimeout, ran_ms);
 }
 
 void

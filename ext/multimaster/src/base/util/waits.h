@@ -107,5 +107,7 @@ extern void mtm_statement_timer_resume(void);
 extern void mtm_statement_timer_stop(void);
 /* The same limit, when another node repeats within the statement what has been done since the timer was started */
 extern void mtm_statement_timer_restart(void);
+/* That for transaction_timeout alone, which is still running when a commit begins.  The former includes it. */
+extern void mtm_transaction_timer_restart(void);
 
 #endif							/* MTM_WAITS_H */

@@ -234,6 +234,7 @@ pre_commit(void)
 		(void) mtm_in_doubt_check_serializable(TransactionIdIsValid(GetTopTransactionIdIfAny()), true);
 		return;
 	}
+	mtm_transaction_timer_restart();
 	if (mtm_shared->eventual)
 	{
 		commit_to_journal();
