@@ -13,6 +13,8 @@ use Test::More;
 $ENV{MTM_TEST_AGED} = 1;
 my $c = MtmCluster->new(set => ['multimaster.heartbeat_recv_timeout=5s']);
 $c->set_leader(1);
+is($c->session(1)->state('BEGIN; ALTER ROLE CURRENT_USER IN DATABASE ' . $c->home_name . " SET work_mem = '6MB'; SELECT txid_current(); COMMIT"), '',
+	'the first ID is asked for after a change of the row that stores the offset');
 $c->query(1, 'CREATE TABLE outbox (tx xid8 DEFAULT pg_current_xact_id(), old bigint DEFAULT txid_current(), n int PRIMARY KEY)');
 
 # The consumer's position, what it has received, and what was acknowledged to the producer
@@ -55,8 +57,7 @@ like(($c->try(1, "SELECT txid_status(txid_current() + 10000)"))[1], qr/^22023: .
 is($c->home->query(1, "SELECT pg_current_xact_id() > '$position'"), 't', 'all databases have the same IDs');
 
 # The offset is a setting of a role, which an administrator can reset or load from a dump.
-my $home = $c->home->query(1, 'SELECT current_database()');
-my $alter = "ALTER ROLE CURRENT_USER IN DATABASE $home";
+my $alter = 'ALTER ROLE CURRENT_USER IN DATABASE ' . $c->home_name;
 my $setting = "SELECT substring(s FROM '=(.*)') FROM pg_db_role_setting, unnest(setconfig) s WHERE s LIKE 'mtm.xid_epochs=%'";
 my $dumped = $c->query(1, $setting);
 $c->set_leader($_) for 2, 1;

@@ -192,6 +192,9 @@ mtm_xid_utility(MtmUtility *call)
 		mtm_utility_next(call);
 		return;
 	}
+	/* a claim that this transaction needed later would wait for its lock on the row */
+	if (read_record(&kept, true) || stmt->setstmt->kind == VAR_SET_VALUE)
+		(void) mtm_xid_epochs(true);
 	exists = read_record(&kept, true);
 	mtm_utility_next(call);
 	CommandCounterIncrement();
