@@ -21,7 +21,9 @@ DROP SCHEMA IF EXISTS new, a, b, t1, t2 CASCADE;
 CREATE SCHEMA a; CREATE SCHEMA b;
 CREATE TYPE b.mood AS ENUM ('good', 'bad');
 CREATE DOMAIN b.amount AS int;
-CREATE TABLE b.t (id serial PRIMARY KEY, v int);
+CREATE TABLE b.t (id serial PRIMARY KEY CONSTRAINT positive CHECK (id > 0), v int);
+CREATE STATISTICS b.t_pair ON id, v FROM b.t;
+COMMENT ON COLUMN b.t.id IS 'old'; COMMENT ON INDEX b.t_pkey IS 'old';
 CREATE TABLE b.u (id int, v int);
 CREATE FUNCTION b.f(numeric) RETURNS int LANGUAGE sql IMMUTABLE RETURN 1;
 INSERT INTO t (v) VALUES (1)
@@ -51,6 +53,13 @@ for my $case (
 	[ '', "CREATE SCHEMA t1; CREATE FUNCTION t1.g() RETURNS int RETURN 1; CREATE TYPE t1.e AS ENUM ('x'); CREATE SEQUENCE t1.s",
 		"CREATE FUNCTION b.g() RETURNS int RETURN 2; CREATE TYPE b.e AS ENUM ('y'); CREATE SEQUENCE b.s", $far, $near ],
 	[ 40001, 'CREATE SCHEMA t1; CREATE FUNCTION t1.f() RETURNS int RETURN f(1)', 'CREATE FUNCTION a.f(numeric) RETURNS int RETURN 2', $far, $near ],
+	[ '', 'CREATE TABLE x (LIKE u)', "GRANT SELECT ON u TO r; CREATE INDEX ON u (v); COMMENT ON COLUMN u.v IS 'new'", $far, $near ],
+	[ '', 'CREATE TABLE x (LIKE t INCLUDING ALL)', 'GRANT SELECT ON t TO r; ALTER TABLE t SET (fillfactor = 80)', $far, $near ],
+	(map { [ 40001, 'CREATE TABLE x (LIKE t INCLUDING ALL)', $_, $far, $near ] }
+		'CREATE INDEX ON t (v)', 'CREATE INDEX CONCURRENTLY ON t (v)', 'CREATE STATISTICS ON id, v FROM t', "COMMENT ON COLUMN t.v IS 'new'",
+		"COMMENT ON INDEX t_pkey IS 'new'", 'COMMENT ON COLUMN t.id IS NULL', 'COMMENT ON INDEX t_pkey IS NULL', 'DROP STATISTICS t_pair',
+		"COMMENT ON CONSTRAINT positive ON t IS 'new'", "COMMENT ON STATISTICS t_pair IS 'new'"),
+	[ '', 'CREATE TABLE x ()', "GRANT CONNECT ON DATABASE mydb TO r; REVOKE ALL ON DATABASE mydb FROM r; COMMENT ON ROLE r IS 'new'", $far, $near ],
 	[ 40001, 'CREATE TABLE b.x ()', 'ALTER DEFAULT PRIVILEGES IN SCHEMA b GRANT SELECT ON TABLES TO r', $relaxed ],
 	[ 40001, 'CREATE FUNCTION b.x() RETURNS int RETURN 1', 'ALTER DEFAULT PRIVILEGES IN SCHEMA b GRANT ALL ON FUNCTIONS TO r', $relaxed ],
 	[ 40001, 'DROP TABLE t', 'CREATE TABLE a.t (id int)', $far, $near ],

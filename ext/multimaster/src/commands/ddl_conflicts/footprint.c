@@ -144,8 +144,9 @@ add_create_table(MtmFootprint *footprint, const CreateStmt *stmt)
 
 	add_new(footprint, stmt->relation);
 	add_objects(footprint, OBJECT_TABLE, stmt->inhRelations);
+	/* the digest shows whether another node has copied the same */
 	foreach(lc, stmt->tableElts)
-		footprint->inspects |= IsA(lfirst(lc), TableLikeClause);
+		footprint->reads_all |= IsA(lfirst(lc), TableLikeClause);
 }
 
 static void
@@ -192,15 +193,25 @@ add_move(MtmFootprint *footprint, const AlterObjectSchemaStmt *stmt)
 	add_variant(footprint, stmt->newschema, NULL);
 }
 
+/* For GRANT and COMMENT.  ../database/keys.c orders those on a database or role with the DDL of all databases. */
+static void
+add_annotated(MtmFootprint *footprint, ObjectType type, const Node *name)
+{
+	add_object(footprint, type == OBJECT_DATABASE || type == OBJECT_ROLE ? OBJECT_SCHEMA : type, name);
+}
+
 static void
 add_grant(MtmFootprint *footprint, const GrantStmt *stmt)
 {
+	ListCell   *lc;
+
 	footprint->whole_schemas = stmt->targtype == ACL_TARGET_ALL_IN_SCHEMA;
 	/* REVOKE on a table includes its columns */
 	footprint->inspects = !stmt->is_grant;
 	/* a schema is searched only by those who may use it */
 	footprint->changes_all = !stmt->is_grant || stmt->objtype == OBJECT_SCHEMA;
-	add_objects(footprint, footprint->whole_schemas ? OBJECT_SCHEMA : stmt->objtype, stmt->objects);
+	foreach(lc, stmt->objects)
+		add_annotated(footprint, footprint->whole_schemas ? OBJECT_SCHEMA : stmt->objtype, lfirst(lc));
 }
 
 /* Privileges can decide what any name means, so another node has to show that overlapping DDL is not affected */
@@ -359,7 +370,7 @@ mtm_footprint_of(const Node *stmt)
 			add_alter_table(footprint, (const AlterTableStmt *) stmt);
 			break;
 		case T_CommentStmt:
-			add_object(footprint, ((const CommentStmt *) stmt)->objtype, ((const CommentStmt *) stmt)->object);
+			add_annotated(footprint, ((const CommentStmt *) stmt)->objtype, ((const CommentStmt *) stmt)->object);
 			break;
 		case T_DropStmt:
 			add_drop(footprint, ((const DropStmt *) stmt)->removeType, ((const DropStmt *) stmt)->objects);
