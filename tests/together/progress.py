@@ -95,8 +95,9 @@ class Progress:
         self.wait_until("the majority does not commit during the fault", obstacles)
 
     def all_workloads_advance(self) -> None:
+        """Except for the comparison of the nodes, which needs all of them."""
         before = [client.successes for client in self.clients]
-        names = {client.workload.name for client in self.clients}
+        names = {client.workload.name for client in self.clients} - {"verify"}
         self.wait_until("clients do not succeed while a member is down", lambda: sorted(
             names - {client.workload.name for client, count in zip(self.clients, before) if client.successes > count}))
 
