@@ -65,8 +65,8 @@ def ddl(sql, targets="", uses="", redefines="", **options):
                      redefines=frozenset(redefines.split()), **options)
 
 
-def maintenance(sql):
-    return Statement(sql, in_block=False)
+def maintenance(sql, uses=""):
+    return Statement(sql, in_block=False, uses=frozenset(uses.split()))
 
 
 ITEM = "plain words mood schema"
@@ -127,9 +127,9 @@ OTHERS = [
     ddl("DROP ROLE {r}lease", redefines="lease"),
     write("TRUNCATE spare"),
     Statement("LOCK TABLE spare IN SHARE MODE", targets=frozenset({"spare"})),
-    write("ANALYZE item"),
+    write("ANALYZE item", "mood"),
     Statement("REINDEX TABLE spare", targets=frozenset({"spare"})),
-    maintenance("VACUUM (ANALYZE) item"),
+    maintenance("VACUUM (ANALYZE) item", "mood"),
     maintenance("VACUUM FULL spare"),
     maintenance("CLUSTER spare USING spare_pkey"),
     maintenance("CREATE INDEX CONCURRENTLY line_item ON line (item)"),
@@ -158,7 +158,7 @@ EXTRA_WAITS = {
         lambda first, second: has_ddl(first) and has_ddl(second) and (first.exclusive or second.exclusive),
     "DDL waits for open DDL on the same object or on its schema, and REINDEX has its table to itself":
         have_same_target,
-    "Rows are sent with the labels of enums, so renaming one waits for the writers of its tables, and the reverse":
+    "Rows are sent with the labels of enums, so renaming one waits for the writers and vacuums of its tables, and the reverse":
         lambda first, second: renames_label_in_use(first, second) or renames_label_in_use(second, first),
 }
 EXTRA_FAILURES = {

@@ -120,7 +120,7 @@ def judge(pair, ours, theirs):
     # One server lets the second of two writers of a catalog row fail, with an internal error or a unique violation.
     # We may do better, and succeed or say which object exists or is missing.
     raced = theirs.second == "XX000" or (theirs.second == "23505" and pair.second.is_ddl and '"pg_' in theirs.messages)
-    if ours.first != theirs.first or (ours.second != theirs.second and not (raced and (ours.second or "42").startswith("42"))):
+    if ours.first != theirs.first or (ours.second != theirs.second and not (raced and (ours.second or "42").startswith(("42", "3F")))):
         raise wrong("it ends differently")
     if ours.contents != theirs.contents:
         raise wrong("the rows differ")
