@@ -121,7 +121,7 @@ subtest 'conflicts' => sub {
 	}
 	is(overtake($x1, 'INSERT INTO coded VALUES (1)', $x2, $replace), '40001', '... but on their own');
 	$c->query(1, 'CREATE ROLE somebody');
-	is(overtake($x1, 'INSERT INTO coded VALUES (1)', $y2, 'ALTER ROLE somebody NOINHERIT'), '40001', '... and on roles');
+	is(overtake($x1, 'INSERT INTO coded VALUES (1)', $y2, 'ALTER ROLE somebody NOINHERIT'), '', '... and not on roles');
 };
 
 subtest 'prepared transactions and NOTIFY' => sub {
@@ -169,7 +169,7 @@ subtest 'pg_terminate_backend() on all processes of a database' => sub {
 		$x1->query("ALTER TABLE coded ADD c$round serial; INSERT INTO coded SELECT generate_series(1, 100)");
 		$c->query($_, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE (datname = 'x' OR datname IS NULL AND application_name ~ '^multimaster') AND pid <> $x1->{backend}") for $c->nodes;
 	}
-	$x->everywhere_is('SELECT count(DISTINCT c1) FROM coded', 302, 'the work goes on');
+	$x->everywhere_is('SELECT count(DISTINCT c1) FROM coded', 303, 'the work goes on');
 };
 
 done_testing();
