@@ -25,6 +25,7 @@
 #	$c->is_standard							# for what the kinds do differently
 #
 #	my $c = MtmCluster->new(mode => 'eventual');	# nodes that write without asking each other
+#	my $c = MtmCluster->new(undisturbed => 1);	# with MTM_TEST_AWAY, no PREPARE beside the test aborts its DDL
 #	my $c = MtmCluster->new(proxy => 1);	# with HAProxy and PgBouncer
 #	my ($code, $text) = $c->mtm('switchover', '--from', 1);
 #
@@ -167,7 +168,7 @@ sub new
 	# The node that is away, and another one that makes up for its vote
 	my $further = $ENV{MTM_TEST_AWAY} && !$referee && ($options{mode} // '') ne 'eventual' ? 2 : 0;
 	# A test that enables prepared transactions has its own
-	my $prepares = $further && !grep { /^max_prepared_transactions=/ } @{ $options{set} // [] };
+	my $prepares = $further && !$options{undisturbed} && !grep { /^max_prepared_transactions=/ } @{ $options{set} // [] };
 	my $servers = $nodes + $further + ($referee ? 1 : 0);
 	my $standard = _wants_standard(%options);
 	my $ports = $options{proxy} ? 2 * $servers + 5 : $standard ? 2 * $servers : $servers;

@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster qw(run_program);
 use Test::More;
 
-my $c = MtmCluster->new(nodes => 3, override => ['share_unlogged_tables=off']);
+my $c = MtmCluster->new(undisturbed => 1, nodes => 3, override => ['share_unlogged_tables=off']);
 my ($first, $second) = map { $c->session(1, setup => ['SET search_path = new, a, b']) } 1, 2;
 my $watcher = $c->session(1);
 

@@ -18,7 +18,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(set => [ 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=20s' ]);
+my $c = MtmCluster->new(undisturbed => 1, set => [ 'autovacuum=off', 'multimaster.heartbeat_recv_timeout=20s' ]);
 my %session = map { $_ => $c->session($_) } $c->nodes;
 my $watch = $c->session(2);
 
@@ -235,5 +235,6 @@ for my $case (@cases)
 	is(join("\n", @problems), '', "$name: " . join(', ', map { (my $o = $_) =~ s/^$/both/; "$o x$outcomes{$_}" } sort keys %outcomes));
 }
 
+$c->end_absence;
 ok(poll_until(sub { !grep { ($c->try($_, 'SELECT mtm.ping()'))[0] ne 't' } $c->nodes }), 'all nodes are online');
 done_testing();

@@ -9,7 +9,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use Test::More;
 
-my $c = MtmCluster->new(override => ['advisory_locks=node']);
+my $c = MtmCluster->new(undisturbed => 1, override => ['advisory_locks=node']);
 my ($slow, $quick, $gate) = map { $c->session($_) } 1, 2, 2;
 
 # Takes long on its origin, and on node 2 waits for an advisory lock there

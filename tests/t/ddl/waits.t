@@ -88,7 +88,7 @@ is(scalar(grep { $_->[0] =~ /^waits/ } @expected), 10, 'on the stock server, ten
 
 for my $mode ('relaxed', 'asynchronous')
 {
-	$c = MtmCluster->new($mode eq 'relaxed' ? () : (mode => 'eventual'));
+	$c = MtmCluster->new($mode eq 'relaxed' ? (undisturbed => 1) : (mode => 'eventual'));
 	my ($holder, $other, $observer) = map { $c->session($_) } 2, 1, 1;
 
 	for my $i (0 .. $#cases)
