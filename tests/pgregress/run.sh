@@ -82,6 +82,9 @@ if [ "$suite" = isolation ]; then
 	# the hint of the error that it would get at every PREPARE, and that regress/prepared_xacts shows.
 	printf 'test: %s\n' prepared-transactions prepared-transactions-cic >>"$dir/suite/isolation/isolation_schedule"
 	sed -i 's/BEGIN ISOLATION LEVEL/SET multimaster.serializable = node; &/' "$dir/suite/isolation/specs/prepared-transactions.spec"
+	cp "$here/blocked.spec" "$dir/suite/isolation/specs"
+	touch "$dir/suite/isolation/expected/blocked.out"
+	sed -i '1i test: blocked' "$dir/suite/isolation/isolation_schedule"
 fi
 [ "${#as_user[@]}" = 0 ] || chown -R postgres "$dir"
 
@@ -99,7 +102,7 @@ run_module()
 
 	case $suite in
 		regress) tests=${TESTS:+test_setup $TESTS} tests=${tests:---schedule=parallel_schedule} ;;
-		isolation) tests=${TESTS:---schedule=isolation_schedule} program=$testdir/isolation/pg_isolation_regress ;;
+		isolation) tests=${TESTS:+blocked $TESTS} tests=${tests:---schedule=isolation_schedule} program=$testdir/isolation/pg_isolation_regress ;;
 		contrib) tests=$(perl -0ne 's/\\\n/ /g; s/\$\(\w*\)//g; print $1 if /^REGRESS\s*=\s*(.*)$/m' "$dir/suite/$module/Makefile") ;;
 	esac
 	mkdir -p "$results"

@@ -100,6 +100,10 @@ is($exclusive->state('DROP AGGREGATE tally (*); DROP OWNED BY auditor') . $slow-
 $slow->query('BEGIN; CREATE TABLE abandoned ()');
 is($exclusive->state('DROP OWNED BY auditor') . $slow->state('ROLLBACK'), '', '... unless the transaction stays idle');
 $exclusive->query('RESET multimaster.ddl_fence_timeout');
+$slow->query('BEGIN; CREATE TABLE abandoned ()');
+$exclusive->send('DROP OWNED BY auditor');
+ok(poll_until(sub { $c->query(1, "SELECT pg_blocking_pids($exclusive->{backend})") eq "{$slow->{backend}}" }), 'pg_blocking_pids() names the holder');
+is($slow->state('ROLLBACK') . $exclusive->received_state, '', '... and the wait ends with its transaction');
 
 # Each session creates a table and then grants on all, as the hooks of dbt do
 $_->query("BEGIN; SET LOCAL multimaster.ddl_fence_timeout = '1h'; CREATE TABLE model_$_->{backend} ()") for $exclusive, $later;

@@ -196,11 +196,14 @@ static Datum
 blocking_pids(PG_FUNCTION_ARGS)
 {
 	const PGPROC *proc = BackendPidGetProc(PG_GETARG_INT32(0));
-	Datum		elsewhere = Int32GetDatum(0);
+	const MtmWaitState wait = proc != NULL ? mtm_wait_state(mtm_procno(proc)) : (MtmWaitState) {0};
+	/* DDL polls for the locks of other DDL on this node, and so is in no queue */
+	const int	holder = wait.waiter != 0 && wait.event == MTM_WAIT_DDL ? wait.pid : 0;
+	Datum		blocker = Int32GetDatum(holder);
 
-	if (proc == NULL || mtm_locker_of(proc).shown.mode == NoLock)
+	if (holder == 0 && (proc == NULL || mtm_locker_of(proc).shown.mode == NoLock))
 		return pg_blocking_pids(fcinfo);
-	PG_RETURN_ARRAYTYPE_P(construct_array(&elsewhere, 1, INT4OID, sizeof(int32), true, TYPALIGN_INT));
+	PG_RETURN_ARRAYTYPE_P(construct_array(&blocker, 1, INT4OID, sizeof(int32), true, TYPALIGN_INT));
 }
 
 void
