@@ -6,9 +6,6 @@
 CREATE FUNCTION mtm.apply_xid_epochs(record text) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_apply_xid_epochs' LANGUAGE C VOLATILE STRICT;
 
--- If it is not empty, the statements that restore or clear the relation's statistics
-ALTER TABLE mtm.analyze_queue ADD call text NOT NULL DEFAULT '';
-
 -- ---- initial privileges; this section must be the last one ----
 
 -- PostgreSQL does not record privileges that come from ALTER DEFAULT PRIVILEGES as initial, so pg_dump

@@ -11,6 +11,7 @@
  * A1. A request is deleted only after it was served, so a crash can at most repeat work.
  * A2. The analysis is canceled and retried as soon as somebody else needs its tables, or the builder.
  * A3. A table's requests are served in the order of their IDs.  Those that are alike count as one, at the place of the last.
+ * A4. A request with target 0 is a call.  It has its statements in place of a column name.
  *
  *-------------------------------------------------------------------------
  */
@@ -41,6 +42,7 @@
 #include "concurrent_private.h"
 
 #define ANALYZE_SINCE	10800
+#define CALLS_SINCE		10900
 /* A request can have the statistics of a whole column */
 #define BATCH_SIZE		100
 #define CHECK_MS		10
@@ -64,12 +66,12 @@ new_id(void)
 
 /* Not by SQL, which a read-only transaction or a node without a majority would refuse */
 static void
-add_request(Oid relid, const char *column, const char *call)
+add_request(Oid relid, const char *column, int target)
 {
 	Relation	queue = table_open(get_relname_relid("analyze_queue", get_namespace_oid(MTM_EXTENSION_SCHEMA, false)), RowExclusiveLock);
 	Datum		values[] = {
 		BoolGetDatum(true), ObjectIdGetDatum(relid), Int64GetDatum(new_id()), CStringGetTextDatum(column),
-		Int32GetDatum(default_statistics_target), CStringGetTextDatum(namespace_search_path), CStringGetTextDatum(call)
+		Int32GetDatum(target), CStringGetTextDatum(namespace_search_path)
 	};
 	bool		nulls[lengthof(values)] = {0};
 
@@ -92,7 +94,7 @@ mtm_analyze_note(const VacuumStmt *stmt)
 		const VacuumRelation *table = lfirst(lc);
 
 		for (int i = 0; i < Max(list_length(table->va_cols), 1); i++)
-			add_request(table->oid, table->va_cols != NIL ? strVal(list_nth(table->va_cols, i)) : "", "");
+			add_request(table->oid, table->va_cols != NIL ? strVal(list_nth(table->va_cols, i)) : "", default_statistics_target);
 	}
 	PopActiveSnapshot();
 }
@@ -100,8 +102,8 @@ mtm_analyze_note(const VacuumStmt *stmt)
 void
 mtm_analyze_note_call(Oid relid, const char *call)
 {
-	if (mtm_maintenance_on == MTM_MAINTENANCE_ALL && mtm_objects_stay_since(MTM_STATISTICS_CALLS_SINCE) && mtm_parts_is_shared(relid))
-		add_request(relid, "", call);
+	if (mtm_maintenance_on == MTM_MAINTENANCE_ALL && mtm_objects_stay_since(CALLS_SINCE) && mtm_parts_is_shared(relid))
+		add_request(relid, call, 0);
 }
 
 /* Runs a query in a transaction of its own.  Returns the values of all its rows, in the caller's context. */
@@ -235,9 +237,9 @@ static bool
 serve_next_requests(char *volatile *served)
 {
 	enum { RELATION, NAME, IDS, TARGET, SEARCH_PATH, ALL_COLUMNS, CALL, IS_LAST };
-	/* the column "call" does not exist before the extension is updated to 1.9 */
-	List	   *next = run(psprintf("SELECT relation, relation::regclass, array_agg(id), max(target), max(search_path), min(attname) = '',"
-									" coalesce(to_jsonb(q) ->> 'call', ''), count(*) OVER () = 1 FROM mtm.analyze_queue q WHERE NOT outgoing AND relation ="
+	List	   *next = run(psprintf("SELECT relation, relation::regclass, array_agg(id), greatest(max(target), 1), max(search_path),"
+									" bool_or(attname = '' OR target = 0), CASE target WHEN 0 THEN attname ELSE '' END, count(*) OVER () = 1"
+									" FROM mtm.analyze_queue WHERE NOT outgoing AND relation ="
 									" (SELECT min(relation) FROM mtm.analyze_queue WHERE NOT outgoing AND relation > %u)"
 									" GROUP BY 1, 7 ORDER BY max(id) LIMIT 1", current));
 	List	   *columns = NIL;

@@ -187,8 +187,6 @@ extern long mtm_analyze_step(const volatile bool *wanted);
 /* Has the other nodes run these statements, with the relation's schema and name as parameters */
 extern void mtm_analyze_note_call(Oid relid, const char *call);
 
-#define MTM_STATISTICS_CALLS_SINCE	10900
-
 /* restored_statistics.c */
 extern void mtm_restored_statistics_init(void);
 

@@ -174,10 +174,9 @@ mtm_apply_analyze(PG_FUNCTION_ARGS)
 	if (!mtm_applier_take_step())
 		ereport(ERROR, (errcode(ERRCODE_INSUFFICIENT_PRIVILEGE), errmsg("this function is called by the applier only")));
 	add_text(&p, text_to_cstring(PG_GETARG_TEXT_PP(0)));
-	write_queue(psprintf("INSERT INTO mtm.analyze_queue SELECT false, relation, id, attname, target, search_path%s FROM json_to_recordset($1::json)"
-						 " r (name text, id int8, attname text, target int, search_path text, call text), to_regclass(name) relation"
-						 " WHERE relation IS NOT NULL AND name !~ '^[0-9]' ON CONFLICT DO NOTHING",
-						 mtm_objects_are_since(MTM_STATISTICS_CALLS_SINCE) ? ", coalesce(call, '')" : ""), &p, SPI_OK_INSERT);
+	write_queue("INSERT INTO mtm.analyze_queue SELECT false, relation, id, attname, target, search_path"
+				" FROM json_to_recordset($1::json) r (name text, id int8, attname text, target int, search_path text), to_regclass(name) relation"
+				" WHERE relation IS NOT NULL AND name !~ '^[0-9]' ON CONFLICT DO NOTHING", &p, SPI_OK_INSERT);
 	mtm_worker_wake_at_commit();
 	PG_RETURN_VOID();
 }

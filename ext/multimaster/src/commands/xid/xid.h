@@ -11,7 +11,6 @@
 #include "access/transam.h"
 
 #include "base/node/node.h"
-#include "base/node/utility.h"
 
 /* Where the IDs of this server appear in the 64-bit functions */
 typedef struct MtmXidEpochs
