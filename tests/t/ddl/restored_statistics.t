@@ -73,6 +73,13 @@ sub restored
 		'of a partitioned table that was renamed afterwards, also on a node that was down');
 	all_nodes_have("SELECT histogram_bounds FROM pg_stats WHERE tablename = 'word_lower'", "{a,o'clock}", 'of an index');
 	all_nodes_have("SELECT sum(avg_width) FROM pg_stats WHERE tablename = 'wide'", 250 * 251 / 2, 'of many columns');
+
+	# A role with MAINTAIN must not choose the functions that the owner's constraints find.
+	$c->query(1, q{CREATE DOMAIN "it's".guarded AS int CHECK (current_user <> 'keeper' OR current_setting('search_path') !~ 'public');
+		CREATE TABLE "it's".checked (n "it's".guarded); ALTER TABLE "it's".checked OWNER TO keeper});
+	$c->query(1, qq{SET search_path = public; SELECT pg_restore_attribute_stats($in, 'checked', 'attname', 'n', 'inherited', false, 'histogram_bounds', '{1,2}')});
+	all_nodes_have("SELECT histogram_bounds FROM pg_stats WHERE tablename = 'checked'", '{1,2}', "the owner does not get the caller's search_path");
+
 	my $rows = "SELECT reltuples FROM pg_class WHERE relname = 'word'";
 	all_nodes_have($rows, 9, 'the last call counts');
 

@@ -66,12 +66,12 @@ new_id(void)
 
 /* Not by SQL, which a read-only transaction or a node without a majority would refuse */
 static void
-add_request(Oid relid, const char *column, int target)
+add_request(Oid relid, const char *column, int target, const char *search_path)
 {
 	Relation	queue = table_open(get_relname_relid("analyze_queue", get_namespace_oid(MTM_EXTENSION_SCHEMA, false)), RowExclusiveLock);
 	Datum		values[] = {
 		BoolGetDatum(true), ObjectIdGetDatum(relid), Int64GetDatum(new_id()), CStringGetTextDatum(column),
-		Int32GetDatum(target), CStringGetTextDatum(namespace_search_path)
+		Int32GetDatum(target), CStringGetTextDatum(search_path)
 	};
 	bool		nulls[lengthof(values)] = {0};
 
@@ -94,7 +94,7 @@ mtm_analyze_note(const VacuumStmt *stmt)
 		const VacuumRelation *table = lfirst(lc);
 
 		for (int i = 0; i < Max(list_length(table->va_cols), 1); i++)
-			add_request(table->oid, table->va_cols != NIL ? strVal(list_nth(table->va_cols, i)) : "", default_statistics_target);
+			add_request(table->oid, table->va_cols != NIL ? strVal(list_nth(table->va_cols, i)) : "", default_statistics_target, namespace_search_path);
 	}
 	PopActiveSnapshot();
 }
@@ -102,8 +102,9 @@ mtm_analyze_note(const VacuumStmt *stmt)
 void
 mtm_analyze_note_call(Oid relid, const char *call)
 {
+	/* it runs as the table's owner, so the caller must not choose the search_path */
 	if (mtm_maintenance_on == MTM_MAINTENANCE_ALL && mtm_objects_stay_since(CALLS_SINCE) && mtm_parts_is_shared(relid))
-		add_request(relid, call, 0);
+		add_request(relid, call, 0, "pg_catalog, pg_temp");
 }
 
 /* Runs a query in a transaction of its own.  Returns the values of all its rows, in the caller's context. */
