@@ -27,6 +27,7 @@ NOT_IN_DUMP = """
     UNION ALL SELECT concat_ws(' ', CASE WHEN setrole = 0 AND item ~ '^multimaster[.]' THEN 'consistency level' ELSE 'setting' END,
                                setrole::regrole, datname, item)
         FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) item
+        WHERE item !~ '^mtm[.]xid_epochs='  -- the cluster's own record
     UNION ALL SELECT concat_ws(' ', 'extension', extname, extversion) FROM pg_extension
         WHERE extname NOT IN ('multimaster', 'bdr')
     UNION ALL SELECT concat_ws(' ', 'large object', oid, lomowner::regrole, lomacl, md5(lo_get(oid)))
