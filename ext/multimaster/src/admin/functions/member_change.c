@@ -319,15 +319,19 @@ check_release_of_learner(int id)
 	mtm_members_copy(members);
 	if (m->id == 0 || m->kind != RAFT_LEARNER || !mtm_objects_are_since(needed))
 		return true;
-	/* Our link can be up before the member's own has brought its release.  Do not refuse it for its predecessor's. */
-	for (int ms = 0; ms < RELEASE_WAIT_MS && m->connected && m->product_version < needed; ms += POLL_MS)
+	/* until then the release is that of its predecessor */
+	if (!m->connected)
+		return false;
+
+	/*
+	 * Our link can be up before the member's own has brought its release, so give it time.  A member that is really too old may
+	 * fall silent meanwhile, at the first entry that it cannot read.
+	 */
+	for (int ms = 0; ms < RELEASE_WAIT_MS && m->product_version < needed; ms += POLL_MS)
 	{
 		mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
 		mtm_members_copy(members);
 	}
-	/* until then it is that of who had the number before */
-	if (!m->connected)
-		return false;
 	if (m->product_version < needed)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
