@@ -166,6 +166,13 @@ $c->query(2, 'CLUSTER p USING p_v');
 $c->everywhere_is($mark, 'p1_v_idx, p2_v_idx, t_v', 'so are the indexes of partitions');
 $c->everywhere_is('SELECT string_agg(id::text, $$,$$) FROM (SELECT id FROM p1 LIMIT 1) a', '999', 'partitions are in order');
 $c->query(2, 'DELETE FROM p WHERE id % 100 > 0');
+$c->sync;
+for my $node ($c->nodes)
+{
+	# With a node away, the harness prepares transactions, and one that is older than the DELETE keeps its rows.
+	my $deleted = $c->query($node, 'SELECT now()');
+	poll_until(sub { !$c->query($node, "SELECT count(*) FROM pg_prepared_xacts WHERE prepared < '$deleted'") }) or timed_out('a transaction stays prepared');
+}
 $c->query(2, 'VACUUM FULL p');
 $c->everywhere_is('SELECT pg_relation_size($$p1$$) + pg_relation_size($$p2$$)', '16384', 'VACUUM FULL of partitions');
 $c->query(1, 'INSERT INTO t VALUES (40000, $$zz$$)');
