@@ -26,12 +26,13 @@ static const struct command hba_commands[] = {
 		.name = "set",
 		.summary = "replace the access rules on all nodes",
 		.description =
-		"Validates the rules on all online nodes, then writes and reloads them. Other\n"
-		"nodes get them when they come online. Rules that would lock out a node, a\n"
-		"standby, the automatic backups or this login are refused.",
+		"Prints the rules that are added and removed; --dry-run stops there. Validates\n"
+		"the rules on all online nodes, then writes and reloads them. Other nodes get\n"
+		"them when they come online. Rules that would lock out a node, a standby, the\n"
+		"automatic backups or this login are refused.",
 		.example = "mtm config hba set rules.conf -d mydb",
 		.arguments = {{"FILE", ARG_WORD, false, false, "the rules, in the format of pg_hba.conf"}},
-		.options = {NODE_TO_ASK, OPT_TIMEOUT, OPT_HELP},
+		.options = {NODE_TO_ASK, OPT_DRY_RUN, OPT_TIMEOUT, OPT_HELP},
 		.run = run_config_hba_set,
 	},
 	{
@@ -39,7 +40,7 @@ static const struct command hba_commands[] = {
 		.summary = "remove the cluster's access rules from all nodes",
 		.description = "The rest of each node's file is validated like new rules.",
 		.example = "mtm config hba reset -d mydb",
-		.options = {NODE_TO_ASK, OPT_TIMEOUT, OPT_HELP},
+		.options = {NODE_TO_ASK, OPT_DRY_RUN, OPT_TIMEOUT, OPT_HELP},
 		.run = run_config_hba_set,
 	},
 	{0}

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * config.c
- *		mtm config show, set and reset, and the same for the access rules.
+ *		mtm config show, set and reset.
  *
  * The connected node validates and distributes a change, so it completes without this command.
  * With --dir, the file of one stopped node is edited instead.  A node applies each change of the
@@ -11,7 +11,6 @@
  */
 #include "run.h"
 
-#include <errno.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -24,9 +23,6 @@
 #include "../server/connection.h"
 #include "../server/server_processes.h"
 #include "settings.h"
-
-#define MAX_RULES_SIZE (1024 * 1024)
-#define RULES_QUERY "SELECT concat(max(cluster_value)) FROM mtm.get_config() WHERE name = 'pg_hba'"
 
 /* Also finds out whether this role and this release can manage settings */
 static enum mtm_exit
@@ -142,8 +138,8 @@ change_stopped_node(const struct invocation *inv, const char *name, const char *
 	return MTM_EXIT_OK;
 }
 
-static enum mtm_exit
-send_change(const struct cluster_view *view, const char *sql, int nparams, const char *const *params)
+enum mtm_exit
+config_send_change(const struct cluster_view *view, const char *sql, int nparams, const char *const *params)
 {
 	PGresult   *result = connection_query(view->conn, sql, nparams, params, view->n * view->timeout_ms);
 	enum mtm_exit rc = MTM_EXIT_OK;
@@ -167,7 +163,7 @@ change(const struct invocation *inv, const char *name, const char *value)
 	if (option_given(inv, OPT_DIR))
 		return change_stopped_node(inv, name, value);
 	rc = open_cluster(inv, &view);
-	if (rc == MTM_EXIT_OK && (rc = send_change(&view, "SELECT mtm.set_config($1, $2)", 2, params)) == MTM_EXIT_OK)
+	if (rc == MTM_EXIT_OK && (rc = config_send_change(&view, "SELECT mtm.set_config($1, $2)", 2, params)) == MTM_EXIT_OK)
 		rc = report_change(inv, &view, name);
 	cluster_close(&view);
 	return rc;
@@ -192,90 +188,4 @@ enum mtm_exit
 run_config_reset(const struct invocation *inv)
 {
 	return change(inv, inv->argument[0], NULL);
-}
-
-/* ---- access rules, which are exchanged in hexadecimal because their encoding is unknown ---- */
-
-static enum mtm_exit
-open_for_rules(const struct invocation *inv, struct cluster_view *view)
-{
-	enum mtm_exit rc = cluster_open(inv, view);
-
-	if (rc == MTM_EXIT_OK && !connection_value(view->conn, "SELECT to_regproc('mtm.set_hba') WHERE current_setting('is_superuser')::bool", 0, view->timeout_ms))
-		return fail(MTM_EXIT_CONFIG, "managing the access rules needs a superuser, and version 1.8 of the extension");
-	return rc;
-}
-
-/* Names the nodes that do not have these rules */
-static enum mtm_exit
-compare_rules(const struct cluster_view *view, const char *rules, bool after_change)
-{
-	enum mtm_exit rc = MTM_EXIT_OK;
-
-	for (const struct cluster_node *node = view->node; node < view->node + view->n; node++)
-	{
-		const bool	online = strcmp(node->state, "online") == 0;
-		PGconn	   *conn = online ? cluster_connect_member(view->conn, node->id, view->timeout_ms) : NULL;
-		const char *its = conn ? connection_value(conn, RULES_QUERY " HAVING bool_and(applied) IS NOT FALSE", 0, view->timeout_ms) : NULL;
-
-		if (!online && after_change)
-			warning("node %d is not online, and gets the change when it is online again", node->id);
-		else if (its == NULL || strcmp(its, rules) != 0)
-			rc = fail(MTM_EXIT_DEGRADED, "node %d %s; see \"mtm status\"", node->id, conn ? "has other access rules" : "could not be queried");
-		else if (after_change)
-			printf("node %d: access rules %s\n", node->id, rules[0] ? "set" : "removed");
-		PQfinish(conn);
-	}
-	return rc;
-}
-
-enum mtm_exit
-run_config_hba_show(const struct invocation *inv)
-{
-	struct cluster_view view;
-	enum mtm_exit rc = open_for_rules(inv, &view);
-	const char *rules = rc == MTM_EXIT_OK ? connection_value(view.conn, RULES_QUERY, 0, view.timeout_ms) : NULL;
-	size_t		len;
-	unsigned char *text = rules ? PQunescapeBytea((unsigned char *) text_format("\\x%s", rules), &len) : NULL;
-
-	if (text != NULL && fwrite(text, 1, len, stdout) == len)
-		rc = compare_rules(&view, rules, false);
-	else if (rc == MTM_EXIT_OK)
-		rc = fail(MTM_EXIT_INTERNAL, "could not print the access rules of node %d", view.my_id);
-	PQfreemem(text);
-	cluster_close(&view);
-	return rc;
-}
-
-/* It can be a pipe.  NULL: an error was printed. */
-static const char *
-read_rules(const char *path)
-{
-	FILE	   *file = fopen(path, "r");
-	char	   *hex = text_alloc(2 * MAX_RULES_SIZE + 1);
-	size_t		n = 0;
-	const char *problem;
-
-	for (int c; file != NULL && n < MAX_RULES_SIZE && (c = getc(file)) != EOF; n++)
-		snprintf(hex + 2 * n, 3, "%02x", (unsigned char) c);
-	problem = file == NULL || ferror(file) ? strerror(errno) : n == MAX_RULES_SIZE ? "it must be smaller than 1 MB" :
-		n == 0 ? "it is empty; to remove the rules, use \"mtm config hba reset\"" : NULL;
-	if (file != NULL)
-		fclose(file);
-	if (problem != NULL)
-		fail(MTM_EXIT_CONFIG, "could not read the rules in %s: %s", path, problem);
-	return problem ? NULL : hex;
-}
-
-enum mtm_exit
-run_config_hba_set(const struct invocation *inv)
-{
-	const char *rules = inv->argument[0] ? read_rules(inv->argument[0]) : "";
-	struct cluster_view view = {0};
-	enum mtm_exit rc = rules ? open_for_rules(inv, &view) : MTM_EXIT_CONFIG;
-
-	if (rc == MTM_EXIT_OK && (rc = send_change(&view, "SELECT mtm.set_hba(decode(nullif($1, ''), 'hex'))", 1, &rules)) == MTM_EXIT_OK)
-		rc = compare_rules(&view, rules, true);
-	cluster_close(&view);
-	return rc;
 }

@@ -23,4 +23,9 @@ extern const char *settings_read_node(struct settings *all, PGconn *conn, int no
 extern struct table *settings_table(const struct settings *all, const char *name);
 extern void settings_print_differences(FILE *out, const struct settings *all);
 
+/* ---- config.c ---- */
+/* Runs a statement that changes all nodes */
+struct cluster_view;
+extern enum mtm_exit config_send_change(const struct cluster_view *view, const char *sql, int nparams, const char *const *params);
+
 #endif							/* CONFIG_SETTINGS_H */

@@ -98,6 +98,21 @@ ends('reset', 0, qr/removed/, hba('reset'));
 is_deeply([ map { file($_) } $c->nodes ], \@original, 'it restores every byte');
 ok(poll_until(sub { gets_in(2) }), 'and the access');
 
+my @lines = ('host all first all reject', 'host all second 192.0.2.0/24 radius radiusservers=192.0.2.1 radiussecrets=hidden', 'host all third all reject');
+ends('a byte-order mark, and carriage returns alone', 0, qr/\A[+] $lines[0]\n[+] host all second .* radiussecrets[.]{3}\n[+] $lines[2]\nnode 1/,
+	set("\xef\xbb\xbf" . join '', map { "$_\r" } '# rules', @lines));
+is($c->query(3, "SELECT count(*) FROM pg_hba_file_rules WHERE user_name <@ '{first,second,third}'"), 3, 'the server has three rules');
+$c->home->query(1, "INSERT INTO mtm.standby_state VALUES ('test', 'hidden'); ANALYZE mtm.standby_state");
+unlike($c->home->query(1, "SET ROLE pg_read_all_data; TABLE mtm.standby_state; SELECT * FROM pg_stats WHERE schemaname = 'mtm'"), qr/hidden|68696464656e/,
+	'pg_read_all_data cannot read what a standby is told');
+$c->home->query(1, "DELETE FROM mtm.standby_state WHERE name = 'test'");
+put("$dir/rules", "$lines[0]\nhost all fourth all reject\n$lines[2]\n");
+ends('a dry run shows the difference', 0, qr/\A- host all second .*\n[+] host all fourth all reject\n\z/, hba('set', "$dir/rules", '--dry-run'));
+unlike(file(1), qr/fourth/, '... and changes nothing');
+ends('UTF-16', 2, qr/UTF-16/, set("\xff\xfe#\0\n\0"));
+ends('a file of comments', 0, qr/removes all of the cluster's access rules/, set("# host all first all reject\n"));
+ends('reset', 0, qr/no rule changes/, hba('reset'));
+
 $c->query(1, "ALTER ROLE boss PASSWORD 'secret'");
 $c->demand_password('boss', $c->nodes);
 $ENV{PGPASSWORD} = 'secret';
