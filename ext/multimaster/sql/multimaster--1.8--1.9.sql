@@ -6,6 +6,10 @@
 CREATE FUNCTION mtm.apply_xid_epochs(record text) RETURNS void
 AS 'MODULE_PATHNAME', 'mtm_apply_xid_epochs' LANGUAGE C VOLATILE STRICT;
 
+-- These columns can contain passwords, which pg_stats would show to pg_read_all_data.
+ALTER TABLE mtm.members ALTER conninfo SET STATISTICS 0;
+ALTER TABLE mtm.standby_state ALTER value SET STATISTICS 0;
+
 -- ---- initial privileges; this section must be the last one ----
 
 -- PostgreSQL does not record privileges that come from ALTER DEFAULT PRIVILEGES as initial, so pg_dump

@@ -65,6 +65,7 @@ $s->query('CREATE ROLE reader IN ROLE pg_read_all_data; ALTER TABLE pay.wages EN
 $s->query("BEGIN; UPDATE pay.wages SET amount = 'secret-3'; COMMIT; SET bytea_output = escape");
 my $all = $s->query("SELECT string_agg('TABLE mtm.' || tablename, ';') FROM pg_tables WHERE schemaname = 'mtm'");
 unlike($s->query("SET ROLE reader; TABLE pay.wages; $all; RESET ROLE"), qr/secret/, 'none of our tables bypasses row security');
+is($s->query('SET ROLE reader; SELECT DISTINCT conninfo FROM mtm.members; RESET ROLE'), '<insufficient privilege>', 'nor shows a connection string');
 $s->query('ALTER TABLE pay.wages DISABLE ROW LEVEL SECURITY; DROP ROLE reader');
 
 my $readable = '';

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * row_values.c
- *		Hides users' row values in our own tables from roles that may not read the user's table.
+ *		Hides users' row values in our own tables from roles that may not read the user's table, and passwords from all but superusers.
  *
  * Monitoring roles may run SELECT * on mtm.conflict_history and mtm.builds, and count their rows.  So neither
  * column privileges nor row security will do, and views could not be truncated or published as these tables can.
@@ -97,6 +97,9 @@ static const MaskedTable masked_tables[] = {
 	{"journal3", 1, {7}},
 	{"row_images", 1, {13}},
 	{"statement_parts", 1, {3}},
+	/* connection strings and access rules can contain passwords */
+	{"members", 1, {3}, "<insufficient privilege>"},
+	{"standby_state", 1, {2}, "<insufficient privilege>"},
 };
 
 static const MaskedTable *
