@@ -224,6 +224,7 @@ plan(Query *query, const char *query_string, int options, ParamListInfo params)
 		is_admitted = mtm_gate_admit();
 	query = mtm_sequence_plan(query);
 	mtm_extension_plan(query);
+	mtm_tool_refuse_createsubscriber(query_string);
 	if (mtm_failover_slots)
 		mtm_slots_plan(query);
 	as_owner = is_own_session && mtm_as_owner_begin_planning(query, &rights);

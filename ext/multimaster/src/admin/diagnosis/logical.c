@@ -8,6 +8,7 @@
 #include "postgres.h"
 
 #include "access/xlog.h"
+#include "utils/guc.h"
 
 #include "commands/slots/slots.h"
 #include "commands/subscription/subscription.h"
@@ -51,6 +52,18 @@ diagnose_subscription(Findings *f, const MtmSubscriptionReport *report)
 			"See that node's server log.";
 }
 
+/* PostgreSQL 17 and later have that setting */
+static void
+diagnose_standby_slots(Findings *f)
+{
+	const char *names = GetConfigOption("synchronized_standby_slots", true, false);
+
+	if (names != NULL && names[0] != '\0' && mtm_slots_list() != NIL)
+		mtm_problem(f, "setting_ignored", MTM_RISK, f->my_id,
+					"On node %d, synchronized_standby_slots has no effect on failover slots: their consumers can be ahead of a standby.", f->my_id)->remedy =
+			"Reset it. Failover slots do not survive the promotion of a standby, so their consumers must be initialized again in any case.";
+}
+
 void
 mtm_diagnose_logical(Findings *f)
 {
@@ -63,6 +76,7 @@ mtm_diagnose_logical(Findings *f)
 	foreach(lc, mtm_slots_list())
 		diagnose_slot(f, lfirst(lc));
 	f->local = true;
+	diagnose_standby_slots(f);
 	foreach(lc, mtm_subscription_reports())
 		diagnose_subscription(f, lfirst(lc));
 }

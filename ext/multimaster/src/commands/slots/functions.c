@@ -206,12 +206,6 @@ advance_slot(FunctionCallInfo fcinfo, PGFunction original)
 	return name_and_lsn(fcinfo, POSITION_AFTER(slot.confirmed));
 }
 
-static Datum
-current_position(FunctionCallInfo fcinfo, PGFunction original)
-{
-	PG_RETURN_LSN(mtm_slots_shown_position(DatumGetLSN(original(fcinfo)), 0));
-}
-
 /* For the functions whose first argument is a slot */
 static Datum
 call_wrapper(FunctionCallInfo fcinfo, Wrapper wrapper, PGFunction original)
@@ -254,9 +248,11 @@ call_wrapper(FunctionCallInfo fcinfo, Wrapper wrapper, PGFunction original)
 	X(F_PG_REPLICATION_SLOT_ADVANCE, advance_slot)
 
 #define SHOWING_FUNCTIONS(X) \
-	X(F_PG_CURRENT_WAL_LSN, current_position) \
-	X(F_PG_CURRENT_WAL_FLUSH_LSN, current_position) \
-	X(F_PG_CURRENT_WAL_INSERT_LSN, current_position) \
+	X(F_PG_CURRENT_WAL_LSN, mtm_show_current_location) \
+	X(F_PG_CURRENT_WAL_FLUSH_LSN, mtm_show_current_location) \
+	X(F_PG_CURRENT_WAL_INSERT_LSN, mtm_show_current_location) \
+	X(F_PG_WALFILE_NAME, mtm_show_wal_file) \
+	X(F_PG_WALFILE_NAME_OFFSET, mtm_show_wal_file) \
 	X(F_AGE_XID, mtm_tool_xid_age) \
 	X(F_PG_GET_REPLICATION_SLOTS, mtm_slots_show_slots) \
 	X(F_PG_STAT_GET_WAL_SENDERS, mtm_slots_show_senders) \

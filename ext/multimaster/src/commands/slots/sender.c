@@ -357,7 +357,6 @@ mtm_slot_stream(const StartReplicationCmd *command, void (*begin_copy) (void))
 	PG_TRY();
 	{
 		mtm_slot_take(&slot);
-		mtm_consumer_check_role();
 		begin_copy();
 		send_changes(ctx);
 	}

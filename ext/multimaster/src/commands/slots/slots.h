@@ -76,6 +76,9 @@ extern void mtm_slots_describe_size(void);
 /* In an applier.  Returns false if the hint is to be written to the WAL as a message. */
 extern bool mtm_slots_apply_hint(const char *hint, int len);
 
+/* For every query that is planned, with or without failover slots */
+extern void mtm_tool_refuse_createsubscriber(const char *query);
+
 /* Commits a non-transactional message for the consumers on all nodes.  Returns its entry, or 0 if nobody needs it. */
 extern uint64 mtm_slots_send_message(const text *prefix, const bytea *content);
 /* What the session is shown instead of lsn, which belongs to that entry or, with 0, is the end of the WAL */

@@ -193,6 +193,15 @@ extern void mtm_slot_drop(const MtmSlot *slot, bool wait);
 
 /* ---- consumers.c ---- */
 
+/* What one call of a function returns */
+typedef enum MtmShown
+{
+	SHOWN_LSNS,
+	SHOWN_AMBIGUOUS,			/* LSNs in the views, and an error for the current location */
+	SHOWN_POSITIONS,			/* for the current location and for failover slots */
+	SHOWN_TO_CONSUMER			/* also for the other slots */
+} MtmShown;
+
 extern void mtm_consumers_init(void);
 /* Does a session get cluster positions from SQL once it is known to be a consumer? */
 extern bool mtm_positions_are_enabled(void);
@@ -200,8 +209,12 @@ extern bool mtm_positions_are_enabled(void);
 extern bool mtm_is_consumer(void);
 /* Makes the session a consumer, because it reads a slot with SQL or has a temporary one */
 extern void mtm_consumer_polls(void);
-/* Warns if the ordinary sessions of this WAL sender's client would see LSNs */
-extern void mtm_consumer_check_role(void);
+/* In the planner hook: marks the calls that mtm_shown_to() decides about, by what else the statement does */
+extern void mtm_consumers_mark_calls(Query *query);
+extern MtmShown mtm_shown_to(FunctionCallInfo fcinfo);
+/* In place of pg_current_wal_lsn() and its variants, and of the functions that name a WAL file */
+extern Datum mtm_show_current_location(FunctionCallInfo fcinfo, PGFunction original);
+extern Datum mtm_show_wal_file(FunctionCallInfo fcinfo, PGFunction original);
 /* Has the session just been shown this as the end of the WAL?  Then it is not an LSN of another node. */
 extern bool mtm_lsn_was_shown(XLogRecPtr lsn);
 
@@ -209,6 +222,8 @@ extern bool mtm_lsn_was_shown(XLogRecPtr lsn);
 
 /* Does the application name belong to a change capture tool? */
 extern bool mtm_tool_is_known(void);
+/* Raises an error if the query is that of PostgreSQL's slot synchronization */
+extern void mtm_tool_refuse_slot_sync(void);
 extern Datum mtm_tool_xid_age(FunctionCallInfo fcinfo, PGFunction original);
 /* Must the header of each message have the end of the previous transaction as its position? */
 extern bool mtm_tool_needs_previous_end(const List *options);

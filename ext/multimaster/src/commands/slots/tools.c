@@ -4,7 +4,7 @@
  *		What particular change capture tools need in order to work with their default settings.
  *
  * Each is recognized by the application name that it sets, and only in a session that counts as a consumer.
- * tests/cdc runs them.
+ * tests/cdc runs them.  Two tools of PostgreSQL that cannot work are recognized by their queries, and refused.
  *
  *-------------------------------------------------------------------------
  */
@@ -15,6 +15,7 @@
 #include "catalog/pg_type.h"
 #include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
+#include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
@@ -63,8 +64,39 @@ hide_own_schema(Node *node, void *unused)
 void
 mtm_slots_plan(Query *query)
 {
+	mtm_consumers_mark_calls(query);
 	if (is_tool(DEBEZIUM) && query->commandType == CMD_SELECT && mtm_is_consumer())
 		(void) hide_own_schema((Node *) query, NULL);
+}
+
+/*
+ * pg_createsubscriber would wait for a cluster position in the WAL, or promote a copy that stays read-only.  It sets no
+ * application name, so it is recognized by its check of the publisher, which precedes any change.
+ */
+void
+mtm_tool_refuse_createsubscriber(const char *query)
+{
+	static const char check[] =
+		"SELECT pg_catalog.current_setting('wal_level'), pg_catalog.current_setting('max_replication_slots'), (SELECT count(*) FROM";
+
+	if (query != NULL && strncmp(query, check, sizeof(check) - 1) == 0 && mtm_my_id() != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("pg_createsubscriber cannot be used with a node of a multimaster cluster"),
+				 errhint("Restore the schema on a new server, and let CREATE SUBSCRIPTION copy the rows.")));
+}
+
+/* A standby would get slots whose positions are not in its WAL.  It uses the application name of its primary_conninfo. */
+void
+mtm_tool_refuse_slot_sync(void)
+{
+	if (debug_query_string != NULL && strstr(debug_query_string, "FROM pg_catalog.pg_replication_slots WHERE failover and NOT temporary") != NULL &&
+		mtm_slots_list() != NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("multimaster's failover slots cannot be synchronized to a standby"),
+				 errdetail("They exist on every node of the cluster instead."),
+				 errhint("Turn sync_replication_slots off on the standby.")));
 }
 
 /*

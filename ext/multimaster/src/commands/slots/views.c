@@ -49,8 +49,9 @@ shift_lsn(TupleTableSlot *row, const char *name)
 
 /* For a function that materializes its result */
 static Datum
-edit_rows(FunctionCallInfo fcinfo, PGFunction original, void (*edit) (TupleTableSlot *row))
+edit_rows(FunctionCallInfo fcinfo, PGFunction original, void (*edit) (TupleTableSlot *row, MtmShown shown))
 {
+	const MtmShown shown = mtm_shown_to(fcinfo);
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	Tuplestorestate *rows;
 	TupleTableSlot *row;
@@ -62,7 +63,7 @@ edit_rows(FunctionCallInfo fcinfo, PGFunction original, void (*edit) (TupleTable
 	while (tuplestore_gettupleslot(rows, true, false, row))
 	{
 		slot_getallattrs(row);
-		edit(row);
+		edit(row, shown);
 		tuplestore_putvalues(result->setResult, result->setDesc, row->tts_values, row->tts_isnull);
 	}
 	ExecDropSingleTupleTableSlot(row);
@@ -71,7 +72,7 @@ edit_rows(FunctionCallInfo fcinfo, PGFunction original, void (*edit) (TupleTable
 }
 
 static void
-edit_slot(TupleTableSlot *row)
+edit_slot(TupleTableSlot *row, MtmShown shown)
 {
 	const char *name = NameStr(*DatumGetName(row->tts_values[0]));
 	const bool	is_reserve = strcmp(name, MTM_RESERVE_SLOT) == 0;
@@ -79,7 +80,7 @@ edit_slot(TupleTableSlot *row)
 	MtmSlot		slot;
 	MtmSlotUse	use;
 
-	if ((is_reserve || is_physical) && mtm_is_consumer())
+	if ((is_reserve || is_physical) && shown == SHOWN_TO_CONSUMER)
 	{
 		shift_lsn(row, "restart_lsn");
 		shift_lsn(row, "confirmed_flush_lsn");
@@ -97,7 +98,7 @@ edit_slot(TupleTableSlot *row)
 		set_column(row, "active", BoolGetDatum(true), false);
 	if (slot.cluster != mtm_cluster_id())
 		set_column(row, "wal_status", CStringGetTextDatum("lost"), false);
-	if (slot.confirmed != 0 && mtm_is_consumer())
+	if (slot.confirmed != 0 && shown >= SHOWN_POSITIONS)
 	{
 		set_position(row, "restart_lsn", slot.confirmed);
 		set_position(row, "confirmed_flush_lsn", slot.confirmed);
@@ -108,16 +109,17 @@ edit_slot(TupleTableSlot *row)
 Datum
 mtm_slots_show_slots(FunctionCallInfo fcinfo, PGFunction original)
 {
+	mtm_tool_refuse_slot_sync();
 	return edit_rows(fcinfo, original, edit_slot);
 }
 
 static void
-edit_sender(TupleTableSlot *row)
+edit_sender(TupleTableSlot *row, MtmShown shown)
 {
 	static const char *const columns[] = {"sent_lsn", "write_lsn", "flush_lsn", "replay_lsn"};
 	const MtmSlotUse use = mtm_slot_use_of_sender(DatumGetInt32(row->tts_values[0]));
 
-	for (int i = 0; i < lengthof(columns) && use.sender_pid != 0; i++)
+	for (int i = 0; i < lengthof(columns) && use.sender_pid != 0 && shown >= SHOWN_POSITIONS; i++)
 		set_position(row, columns[i], use.progress[i]);
 }
 
@@ -125,7 +127,7 @@ edit_sender(TupleTableSlot *row)
 Datum
 mtm_slots_show_senders(FunctionCallInfo fcinfo, PGFunction original)
 {
-	return mtm_is_consumer() ? edit_rows(fcinfo, original, edit_sender) : original(fcinfo);
+	return edit_rows(fcinfo, original, edit_sender);
 }
 
 /* pg_publication_tables.  A subscriber would try to copy the extension's tables, whose changes a failover slot does not send. */
