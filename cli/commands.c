@@ -164,7 +164,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_BACKUP_CLUSTER] = {"cluster", 0, "ID", .help = "a cluster in the repository: the eight characters after \"mtm-\" in its stanzas"},
 	[OPT_SCRATCH] = {"scratch", 0, .help = "create an isolated server to copy data from, instead of a cluster"},
 	[OPT_BESIDE_CLUSTER] = {"allow-online", 0, .help = "continue even if the old cluster may still accept writes"},
-	[OPT_ALLOW_INCOMPLETE] = {"allow-incomplete", 0, .help = "continue even if missing or unreadable files may have a later state"},
+	[OPT_ALLOW_INCOMPLETE] = {"allow-incomplete", 0, .help = "continue even if the result may not be the state at that time"},
 	[OPT_WAL_ARCHIVE] = {"wal-archive", 0, "DIR",
 		.help = "shared directory to which the primary archives WAL and from which the standby restores it"},
 	[OPT_SLOT] = {"slot", 0,

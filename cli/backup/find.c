@@ -9,13 +9,18 @@
  * highest.  This needs only the repository, since the cluster may be lost.
  * If some node has no backup to compare with, a restart around the target makes the result uncertain.
  *
+ * The target is compared with the time at a transaction's origin, which the commit record of every
+ * node has.  So the clock of a node without clients does not matter, and neither does its apply lag.
+ * If nodes with different clocks were writing, the times are not in commit order, and the result is uncertain.
+ *
  *-------------------------------------------------------------------------
  */
 #include "run.h"
 
+#include <assert.h>
 #include <fnmatch.h>
 #include <string.h>
-#include <time.h>
+#include <sys/param.h>
 
 #include "../base/files.h"
 #include "../base/table.h"
@@ -23,6 +28,12 @@
 #include "find.h"
 
 #define FIRST_NOTE_ORIGIN 65533
+#define STAMP_LEN		26		/* of a time in pg_waldump's format */
+#define YEAR_2001_US	(INT64_C(978307200) * SECOND_US)	/* an entry that has no time shows the year 2000 */
+
+#define SKEW_US			SECOND_US	/* clocks that are closer count as equal */
+#define SLOW_COMMIT_US	(10 * SECOND_US)	/* with equal clocks, times are hardly further out of order */
+#define MAX_SCAN_US		(600 * SECOND_US)
 
 /* Drops the log lines that pgBackRest can print before a file's contents */
 #define SKIP_LOG_LINES	"LC_ALL=C sed -E '/^([-0-9:. P]*WARN: |  )/d; :a; n; ba'"
@@ -32,29 +43,6 @@ enum content
 {
 	NO_COMMIT, EARLIER_COMMIT, LATER_COMMIT
 };
-
-static bool
-parse_time(const char *text, struct search *s)
-{
-	struct tm	tm = {0};
-	const char *rest = strptime(text, strchr(text, 'T') ? "%Y-%m-%dT%H:%M:%S" : "%Y-%m-%d %H:%M:%S", &tm);
-	const char *fraction = "";
-	char		utc[32];
-	int			day = tm.tm_mday;
-
-	if (rest != NULL && *rest == '.')
-	{
-		fraction = text_format("%.*s", (int) strspn(rest + 1, "0123456789"), rest + 1);
-		rest += 1 + strlen(fraction);
-	}
-	s->seconds = timegm(&tm);
-	if (rest == NULL || tm.tm_mday != day || (rest = strptime(rest, "%z", &tm)) == NULL || *rest != '\0')
-		return false;
-	s->seconds -= tm.tm_gmtoff;
-	strftime(utc, sizeof(utc), "%Y-%m-%d %H:%M:%S", gmtime_r(&s->seconds, &tm));
-	s->stamp = text_format("%s.%.6s", utc, text_format("%s000000", fraction));
-	return true;
-}
 
 /* What follows the first occurrence of key, or "" */
 static const char *
@@ -72,15 +60,17 @@ choose_backup(const struct search *s, struct candidate *c)
 	const json_t *backup;
 
 	c->origin = 1;
+	c->label = NULL;
 	for (size_t i = 0; (backup = json_array_get(c->stanza->backups, i)) != NULL; i++)
 	{
 		const char *origin = text_at(backup, "annotation", "mtm-origin");
 
 		c->origin = *origin ? strtoul(origin, NULL, 10) : c->origin;
-		if (number_at(backup, "timestamp", "stop") >= s->seconds || *text_at(backup, "archive", "start") == '\0')
+		if (number_at(backup, "timestamp", "stop") >= (s->target_us + MIN(c->ahead_us, 0)) / SECOND_US || *text_at(backup, "archive", "start") == '\0')
 			continue;
 		c->label = text_at(backup, "label", NULL);
 		c->active = number_at(backup, "timestamp", "stop");
+		c->damaged = json_is_true(json_object_get(backup, "error"));
 		c->unplaced = *origin == '\0';
 		c->base = c->unplaced ? c->base : strtoull(text_at(backup, "annotation", "mtm-position"), NULL, 10);
 		c->first_segment = text_at(backup, "archive", "start");
@@ -139,6 +129,45 @@ position_of(const struct candidate *c, const char *record)
 	return *origin != '\0' && strtoul(origin, NULL, 10) == c->origin ? high << 32 | strtoull(end + 1, NULL, 16) : 0;
 }
 
+/* Of the time at the start of the text; 0 if there is none */
+static int64_t
+stamp_at(const char *text)
+{
+	int64_t		time_us;
+
+	return target_time_parse(text_format("%.*s UTC", STAMP_LEN, text), &time_us) && time_us > YEAR_2001_US ? time_us : 0;
+}
+
+/*
+ * Fills in *commit if this line of pg_waldump is the end of a transaction.  *noted is the position of a preceding note, if any.
+ * A transaction outside the commit order has only the node's own time, which is corrected by *ahead_us.
+ */
+static bool
+parse_commit(const struct candidate *c, const char *line, uint64_t *noted, int64_t *ahead_us, struct commit *commit)
+{
+	const char *record = after(line, "desc: ");
+	const char *zone = strstr(record, " UTC");
+	const uint64_t position = position_of(c, record);
+	char	   *low;
+
+	if ((strncmp(record, "COMMIT", 6) != 0 && strncmp(record, "ABORT", 5) != 0) || zone == NULL || zone - record < STAMP_LEN)
+	{
+		*noted = MAX(*noted, position);
+		return false;
+	}
+	commit->lsn = strtoull(after(line, "lsn: "), &low, 16) << 32;
+	commit->lsn |= *low == '/' ? strtoull(low + 1, NULL, 16) : 0;
+	commit->local_us = stamp_at(zone - STAMP_LEN);
+	commit->position = record[0] == 'A' ? 0 : MAX(position, *noted);
+	commit->time_us = position != 0 ? stamp_at(after(after(record, "; origin: node "), " at ")) : commit->position != 0 ? commit->local_us : 0;
+	if (commit->time_us != 0)
+		*ahead_us = commit->local_us - commit->time_us;
+	else
+		commit->time_us = commit->local_us - (llabs(*ahead_us) > SKEW_US ? *ahead_us : 0);
+	*noted = record[0] == 'A' ? *noted : 0;
+	return true;
+}
+
 /* Advances the candidate over a segment's transactions up to the target.  *placed: one of them had a position. */
 static enum content
 read_segment(struct search *s, struct candidate *c, const char *path, bool *placed)
@@ -146,30 +175,29 @@ read_segment(struct search *s, struct candidate *c, const char *path, bool *plac
 	struct text_block *mark = text_mark();
 	struct text_list records = dump_segment(s, c, path);
 	enum content content = NO_COMMIT;
-	uint64_t	position = 0;
-	uint64_t	committed = 0;
+	uint64_t	noted = 0;
 	bool		restarted = false;
 
 	for (int i = 1; i < records.n && content != LATER_COMMIT; i++)
 	{
 		const char *record = after(records.item[i], "desc: ");
-		const char *zone = strstr(record, " UTC");
-		uint64_t	carried = position_of(c, record);
+		struct commit commit;
 
-		position = carried > position ? carried : position;
 		restarted |= strncmp(record, "CHECKPOINT_SHUTDOWN", 19) == 0;	/* also ends a crash recovery */
-		if ((strncmp(record, "COMMIT", 6) != 0 && strncmp(record, "ABORT", 5) != 0) || zone == NULL || zone - record < STAMP_LEN)
+		if (!parse_commit(c, records.item[i], &noted, &c->ahead_us, &commit))
 			continue;
-		content = strncmp(zone - STAMP_LEN, s->stamp, STAMP_LEN) > 0 ? LATER_COMMIT : EARLIER_COMMIT;
+		content = commit.time_us > s->target_us ? LATER_COMMIT : EARLIER_COMMIT;
+		if (content == LATER_COMMIT && (c->stop.lsn == 0 || commit.lsn < c->stop.lsn))
+			c->stop = commit;
 		if (content == LATER_COMMIT || record[0] == 'A')
 			continue;
-		if (position > committed || c->origin == 0)
-			restarted = false;
-		committed = position;
-		*placed |= position != 0 || c->origin == 0; /* an asynchronous cluster has no positions */
-		c->position = position > c->position ? position : c->position;
-		if (strncmp(zone - STAMP_LEN, c->last_commit, STAMP_LEN) > 0)
-			memcpy(c->last_commit, zone - STAMP_LEN, STAMP_LEN);
+
+		/* an asynchronous cluster has no positions */
+		restarted &= commit.position == 0 && c->origin != 0;
+		*placed |= commit.position != 0 || c->origin == 0;
+		c->position = MAX(c->position, commit.position);
+		if (commit.lsn > c->last.lsn)
+			c->last = commit;
 	}
 	c->restarted |= restarted;
 	text_release(mark);
@@ -180,12 +208,12 @@ read_segment(struct search *s, struct candidate *c, const char *path, bool *plac
 static void
 replay(struct search *s, struct candidate *c, struct text_list segments)
 {
-	struct tm	tm = {0};
 	bool		placed = false;
 	int			low = 0;
-	int			last = segments.n - 1;
 
 	/* Binary search for the segment in which recovery stops.  Those without a commit give no direction. */
+	c->segments = segments;
+	c->stop_segment = segments.n - 1;
 	for (int high = segments.n; low < high && !s->failed;)
 	{
 		int			middle = (low + high) / 2;
@@ -199,22 +227,83 @@ replay(struct search *s, struct candidate *c, struct text_list segments)
 		else
 			high = middle;
 		if (content == LATER_COMMIT)
-		{
-			c->reaches = true;
-			last = next - 1;
-		}
+			c->stop_segment = next - 1;
 	}
 
 	/* Go back to the last commit with a position.  Only restarts since then matter. */
-	c->restarted = false;
-	for (placed = false; last >= 0 && !placed && !s->failed; last--)
-		(void) read_segment(s, c, segments.item[last], &placed);
-	if (strptime(c->last_commit, "%Y-%m-%d %H:%M:%S", &tm) != NULL && timegm(&tm) > c->active)
-		c->active = timegm(&tm);
+	c->restarted = placed = false;
+	for (int i = c->stop_segment; i >= 0 && !placed && !s->failed; i--)
+	{
+		if (read_segment(s, c, segments.item[i], &placed) != LATER_COMMIT || i == c->stop_segment)
+			continue;
+
+		/* The search was misled by the times of local transactions.  Forget what it has seen, and read this segment again. */
+		c->last = (struct commit) {0};
+		c->position = 0;
+		c->restarted = placed = false;
+		c->stop_segment = i++;
+	}
+	c->reaches = c->stop.lsn != 0;
+	c->active = MAX(c->active, c->last.time_us / SECOND_US);
 	c->unplaced &= c->position == 0;
 	if (c->position == 0)
 		c->position = c->base;
-	s->highest = c->position > s->highest ? c->position : s->highest;
+	c->highest = c->position;
+}
+
+/*
+ * Looks through a segment for a transaction that is on the wrong side of the stop by more than tolerance_us.
+ * Returns false if the segment lies, in that direction, beyond the window around the stop.
+ */
+static bool
+scan_for_disorder(struct search *s, struct candidate *c, int segment, int direction, int64_t window_us, int64_t tolerance_us)
+{
+	struct text_block *mark = text_mark();
+	struct text_list records = dump_segment(s, c, c->segments.item[segment]);
+	uint64_t	noted = 0;
+	int64_t		ahead_us = c->ahead_us;
+	bool		is_within = true;
+	struct commit commit;
+
+	for (int i = 1; i < records.n; i++)
+	{
+		if (!parse_commit(c, records.item[i], &noted, &ahead_us, &commit))
+			continue;
+		is_within &= (commit.local_us - c->stop.local_us) * direction <= window_us;
+		if (commit.position != 0 && (commit.time_us - s->target_us) * (commit.lsn < c->stop.lsn ? 1 : -1) > tolerance_us)
+			c->uncertain = true;
+	}
+	text_release(mark);
+	return is_within && !c->uncertain && !s->failed;
+}
+
+/* A transaction that was applied before it was committed proves that the clocks differ.  The opposite may be apply lag. */
+static void
+check_clocks(struct search *s, struct candidate *best, const struct candidate *all)
+{
+	int64_t		window_us = 0;
+	int64_t		tolerance_us = SLOW_COMMIT_US;
+
+	assert(!best->uncertain);
+	for (const struct candidate *c = all; c != NULL; c = c->next)
+	{
+		const int64_t at_stop_us = c->stop.local_us - c->stop.time_us;
+
+		window_us = MAX(window_us, MAX(llabs(c->ahead_us), llabs(at_stop_us)));
+		if (MIN(c->ahead_us, at_stop_us) < -SKEW_US)
+			tolerance_us = SKEW_US;
+	}
+	if (window_us <= tolerance_us || !best->reaches)
+		return;
+	s->failed = false;
+	for (int direction = -1; direction <= 1 && !best->uncertain; direction += 2)
+		for (int i = best->stop_segment; i >= 0 && i < best->segments.n; i += direction)
+			if (!scan_for_disorder(s, best, i, direction, MIN(window_us, MAX_SCAN_US), tolerance_us))
+				break;
+	s->incomplete |= s->failed;
+	if (best->uncertain)
+		warning("that time is ambiguous: the clocks of the nodes that were writing then differed by up to %lld s",
+				(long long) (window_us / SECOND_US) + 1);
 }
 
 /* Cuts the list at its first gap, and returns the name of the next segment.  A stanza has only one timeline. */
@@ -264,9 +353,35 @@ examine_archive(struct search *s, struct candidate *c)
 		warning("stanza %s lacks WAL file %s, and cannot be restored beyond it in repository %d", c->stanza->name, missing,
 				c->stanza->repo);
 		replay(s, &ignoring_gaps, segments);
-		c->older = c->origin == 0 && strcmp(ignoring_gaps.last_commit, c->last_commit) > 0;
+		c->older = c->origin == 0 && ignoring_gaps.last.time_us > c->last.time_us;
+		c->highest = MAX(c->highest, ignoring_gaps.position);
 	}
 	return consistent && !s->failed;
+}
+
+/* NULL without a backup; the label is NULL if that cannot be restored.  Only its WAL tells how far its clock, which also dates its backups, was off. */
+static struct candidate *
+examine_stanza(struct search *s, const struct stanza *stanza)
+{
+	struct candidate *c = text_alloc(sizeof(*c));
+	int64_t		assumed_us = 0;
+
+	s->failed = false;
+	for (int attempt = 0; attempt < 2 && (attempt == 0 || llabs(assumed_us) > SKEW_US); attempt++)
+	{
+		*c = (struct candidate) {.stanza = stanza,.ahead_us = assumed_us};
+		choose_backup(s, c);
+		if (c->label == NULL)
+			return NULL;
+		if (!examine_archive(s, c))
+		{
+			c->label = NULL;
+			break;
+		}
+		assumed_us = c->ahead_us;
+	}
+	s->incomplete |= s->failed;
+	return c;
 }
 
 static bool
@@ -276,7 +391,9 @@ is_better(const struct candidate *a, const struct candidate *b)
 		return a->active > b->active;
 	if (a->position != b->position)
 		return a->position > b->position;
-	return a->reaches != b->reaches ? a->reaches : strcmp(a->last_commit, b->last_commit) > 0;
+	if (a->reaches != b->reaches)
+		return a->reaches;
+	return a->damaged != b->damaged ? b->damaged : a->last.time_us > b->last.time_us;
 }
 
 /* Is the stanza of this cluster or of a successor?  Only backups record the descent, so a cluster without any might be one. */
@@ -312,37 +429,52 @@ search_cluster(struct search *s, const char *cluster)
 	struct candidate best = {0};
 	uint64_t	known = 0;		/* sets of node IDs */
 	uint64_t	examined = 0;
+	struct candidate *all = NULL;
+	struct candidate **end = &all;
+	uint64_t	too_late = UINT64_MAX;	/* the first position that is known to be after the target */
+	uint64_t	highest = 0;
 	bool		witnessed = false;	/* some node was running throughout */
 	int			members = 1;
 
-	s->highest = 0;
 	for (const struct stanza *stanza = s->stanzas; stanza != NULL; stanza = stanza->next)
 	{
-		struct candidate c = {.stanza = stanza};
-		const uint64_t node = UINT64_C(1) << (stanza->node % 64);
+		struct candidate *c;
 
 		if (strcmp(stanza->cluster, cluster) != 0)
 			continue;
-		known |= node;
-		choose_backup(s, &c);
-		s->failed = false;
-		if (c.label != NULL && examine_archive(s, &c))
-		{
-			examined |= node;
-			witnessed |= c.reaches && !c.restarted;
-			if (is_better(&c, &best))
-				best = c;
-		}
-		s->incomplete |= s->failed;
+		known |= UINT64_C(1) << (stanza->node % 64);
+		if ((c = examine_stanza(s, stanza)) == NULL)
+			continue;
+		if (c->stop.position != 0)
+			too_late = MIN(too_late, c->stop.position);
+		*end = c;
+		end = &c->next;
+	}
+	for (const struct candidate *c = all; c != NULL; c = c->next)
+	{
+		/* The backup of a node with a slow clock can be younger than its date. */
+		if (c->position >= too_late)
+			continue;
+		highest = MAX(highest, MIN(c->highest, too_late - 1));
+		if (c->label == NULL)
+			continue;
+		examined |= UINT64_C(1) << (c->stanza->node % 64);
+		witnessed |= c->reaches && !c->restarted;
+		if (is_better(c, &best))
+			best = *c;
 	}
 	if (best.label == NULL)
 		return best;
+	best.next = NULL;
+	check_clocks(s, &best, all);
 	for (const char *p = best.stanza->members; *p != '\0'; p++)
 		members += *p == '\t';
-	best.older |= !best.unplaced && best.position < s->highest;
-	best.uncertain = best.reaches && !witnessed && (examined != known || __builtin_popcountll(examined) < members);
-	if (best.uncertain)
+	best.older |= !best.unplaced && best.position < highest;
+	if (best.reaches && !witnessed && (examined != known || __builtin_popcountll(examined) < members))
+	{
 		warning("node %u may have been down at that time, and not all other nodes have an earlier backup", best.stanza->node);
+		best.uncertain = true;
+	}
 	for (const struct stanza *other = s->stanzas; other != NULL; other = other->next)
 	{
 		if (!went_on(s, &best, other))
@@ -360,8 +492,10 @@ backup_search(const struct invocation *inv, struct search *s)
 	struct candidate **end = &s->found;
 
 	s->pgbin = option_text(inv, OPT_PGBIN, NULL);
-	if (!parse_time(strcmp(time, "latest") == 0 ? "9999-01-01 00:00:00+00" : time, s))
+	s->is_latest = strcmp(time, "latest") == 0;
+	if (!target_time_parse(s->is_latest ? "9999-01-01 00:00:00+00" : time, &s->target_us))
 		return fail(MTM_EXIT_USAGE, "\"%s\" is not \"latest\" or a time with an offset from UTC, such as \"2026-12-30 12:00:00+01\"", time);
+	s->seconds = s->target_us / SECOND_US;
 	s->stanzas = repository_stanzas(NULL, &s->incomplete);
 	for (const struct stanza *stanza = s->stanzas; stanza != NULL; stanza = stanza->next)
 	{
@@ -383,6 +517,31 @@ backup_search(const struct invocation *inv, struct search *s)
 		fail(MTM_EXIT_CONFIG, "the repository has no backup that can be restored to \"%s\"; see \"pgbackrest info\"", time);
 }
 
+bool
+backup_is_exact(const struct search *s, const struct candidate *c)
+{
+	const bool	ends_early = !c->reaches && !s->is_latest;
+
+	if (c->older)
+		warning("stanza %s restores an older state, because later transactions are archived only after a gap", c->stanza->name);
+	else if (ends_early)
+		warning("stanza %s has no transaction after that time, so it restores all that was archived", c->stanza->name);
+	if (c->damaged)
+		warning("backup %s of stanza %s has pages with wrong checksums", c->label, c->stanza->name);
+	return !c->older && !ends_early && !c->damaged && !c->uncertain;
+}
+
+/* Options for pgBackRest.  PostgreSQL would compare a time with the node's own clock. */
+static const char *
+target_options(const struct search *s, const struct candidate *c)
+{
+	if (!c->reaches)
+		return "";
+	if (c->last.local_us <= s->target_us && c->stop.local_us > s->target_us)
+		return text_format(" --type=time --target='%s' --target-action=promote", target_time_text(s->target_us));
+	return text_format(" --type=lsn --target=%X/%X --target-exclusive --target-action=promote", (unsigned) (c->stop.lsn >> 32), (unsigned) c->stop.lsn);
+}
+
 enum mtm_exit
 run_backup_find(const struct invocation *inv)
 {
@@ -400,18 +559,12 @@ run_backup_find(const struct invocation *inv)
 
 		row[0] = cell_text(c->stanza->name);
 		row[1] = cell_text(c->label);
-		if (c->last_commit[0] != '\0')
-			row[2] = cell_text(text_format("%s+00", c->last_commit));
+		if (c->last.lsn != 0)
+			row[2] = cell_text(target_time_text(c->last.time_us));
 		row[3] = cell_text(text_format("pgbackrest --stanza=%s%s --set=%s%s restore", c->stanza->name,
 									   c->stanza->repo > 1 ? text_format(" --repo=%d", c->stanza->repo) : "", text_command_word(c->label),
-									   c->reaches ? text_format(" --type=time --target='%s+00' --target-action=promote", s.stamp) : ""));
-		if (c->older)
-			warning("the command for stanza %s restores an older state, because later transactions are archived only after a gap",
-					c->stanza->name);
-		else if (!c->reaches && strcmp(inv->argument[0], "latest") != 0)
-			warning("stanza %s has no transaction after that time, so its command restores all that was archived", c->stanza->name);
-		else if (!c->uncertain)
-			reached = true;
+									   target_options(&s, c)));
+		reached |= backup_is_exact(&s, c);
 	}
 	table_print(stdout, t, table_format_of(inv));
 	if (s.incomplete)

@@ -7,7 +7,8 @@
  * jobs or subscriptions.  A scratch server stays that way.  Any other is then adapted to this machine.
  *
  * The command can be repeated, because it keeps a record in DIR.mtm/restore.  The plan writes the keys time,
- * scratch, cluster, major, source, set and target.  The steps add copied, isolated, login and done when they
+ * scratch, cluster, major, source and set, and lsn and target for where recovery stops, the latter by the node's clock.
+ * The steps add copied, isolated, login and done when they
  * finish, and debian and eventual for what they find.  A function that returns false has printed an error.
  *
  *-------------------------------------------------------------------------

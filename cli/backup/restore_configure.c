@@ -141,11 +141,14 @@ bool
 restore_isolate(struct restore *r)
 {
 	const char *target = NOTED(r, "target") ? NOTED(r, "target") : "";
+	/* an earlier release may have made the plan */
+	const char *stop = NOTED(r, "lsn") ? text_format("recovery_target_lsn = '%s'\nrecovery_target_inclusive = off\n", NOTED(r, "lsn")) :
+		conf_setting("recovery_target_time", target);
 	const char *script = text_format("source='%s' target='%s' pgbin=%s\n%s", NOTED(r, "source"), target,
 									 text_shell_word(r->s.pgbin), fetch_script);
-	const char *settings = text_format("%1$s%2$srecovery_target_time = '%3$s'\nunix_socket_directories = '\"%4$s\"'\n"
+	const char *settings = text_format("%1$s%2$s%3$sunix_socket_directories = '\"%4$s\"'\n"
 									   "hba_file = '%4$s/restore/hba'\nrestore_command = 'sh ''%4$s/restore/fetch'' %%f %%p'\n",
-									   isolation, r->scratch ? "shared_buffers = 128MB\nhuge_pages = off\n" : "", target, r->s.side);
+									   isolation, r->scratch ? "shared_buffers = 128MB\nhuge_pages = off\n" : "", stop, r->s.side);
 
 	if (r->s.port != 0)
 		settings = text_format("%sport = %d\n", settings, r->s.port);

@@ -77,8 +77,8 @@ choose_cluster(const struct search *s)
 		return chosen;
 	fail(MTM_EXIT_REFUSED, "the repository has several clusters for that time");
 	for (const struct candidate *c = s->found; c != NULL; c = c->next)
-		hint("Use --cluster %s for backup %s, last commit %s. %s", c->stanza->cluster, c->label, c->last_commit[0] ? c->last_commit :
-			 "before it", c->stanza->members);
+		hint("Use --cluster %s for backup %s, last commit %s. %s", c->stanza->cluster, c->label,
+			 c->last.lsn != 0 ? target_time_text(c->last.time_us) : "before it", c->stanza->members);
 	return NULL;
 }
 
@@ -105,7 +105,7 @@ place_tablespaces(const struct restore *r, const json_t *tablespaces)
 
 /* Returns false if the backup's description cannot be read */
 static bool
-describe(struct restore *r, const struct search *s, const struct candidate *c)
+describe(struct restore *r, const struct candidate *c)
 {
 	bool		failed = false;
 	const char *source = text_format("--stanza=%s --repo=%d", c->stanza->name, c->stanza->repo);
@@ -114,13 +114,14 @@ describe(struct restore *r, const struct search *s, const struct candidate *c)
 
 	progress("backup %s of stanza %s in repository %d (%lld MB) will be restored into %s", c->label, c->stanza->name, c->stanza->repo,
 			 number_at(backup, "info", "size") >> 20, r->s.dir);
-	progress("the last commit will be %s%s", c->last_commit[0] ? text_format("that of %s+00", c->last_commit) : "the backup's",
+	progress("the last commit will be %s%s", c->last.lsn != 0 ? text_format("that of %s", target_time_text(c->last.time_us)) : "the backup's",
 			 c->reaches ? "" : ", where the archive ends");
 	r->record = text_format("time = %s\nscratch = %d\ncluster = %s\nmajor = %d\nsource = %s\nset = %s%s\n",
 							r->inv->argument[0], r->scratch, c->stanza->cluster, c->stanza->version, source,
 							text_shell_word(c->label), place_tablespaces(r, json_object_get(backup, "tablespace")));
 	if (c->reaches)
-		r->record = text_format("%starget = %s+00\n", r->record, s->stamp);
+		r->record = text_format("%starget = %s\nlsn = %X/%X\n", r->record, target_time_text(c->stop.local_us - 1),
+								(unsigned) (c->stop.lsn >> 32), (unsigned) c->stop.lsn);
 	return backup != NULL;
 }
 
@@ -143,10 +144,12 @@ restore_plan(struct restore *r)
 		if ((rc = restore_check_gone(r, other->cluster, other->members)) != MTM_EXIT_OK)
 			return rc;
 	}
-	if (!describe(r, &s, c))
+	if (!describe(r, c))
 		return MTM_EXIT_CONFIG;
-	if ((s.incomplete || c->older || c->uncertain) && !option_overrides(r->inv, OPT_ALLOW_INCOMPLETE))
-		return fail(MTM_EXIT_REFUSED, "this may be an older state than you asked for; "
-					"remove the causes above, or accept it with --allow-incomplete");
-	return MTM_EXIT_OK;
+	if ((backup_is_exact(&s, c) && !s.incomplete) || option_overrides(r->inv, OPT_ALLOW_INCOMPLETE))
+		return MTM_EXIT_OK;
+	fail(MTM_EXIT_REFUSED, "this may be an older state than you asked for; remove the causes above, or accept it with --allow-incomplete");
+	if (!c->reaches && !s.is_latest)
+		hint("If the cluster is running, commit a transaction there, call pg_switch_wal(), and retry when that WAL has been archived.");
+	return MTM_EXIT_REFUSED;
 }
