@@ -28,6 +28,9 @@ mtm: $(OBJS)
 %.o: %.c Makefile
 	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(EXTRA_CFLAGS) -MMD -MP -c -o $@ $<
 
+# PostgreSQL provides its checksum algorithm as a header, for programs like this
+standby/page_checksums.o: CLI_CFLAGS += -isystem $(shell $(PG_CONFIG) --includedir-server) -ftree-vectorize
+
 -include $(OBJS:.o=.d)
 
 install: all

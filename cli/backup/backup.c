@@ -43,6 +43,7 @@
 #define LOCK_FILE		BACKUP_RECORD ".lock"
 #define LOG_FILE		BACKUP_RECORD ".log"
 #define ARCHIVED_FILE	BACKUP_RECORD ".archived"
+#define UNCONFIRMED_FILE "pg_stat_tmp/multimaster_unconfirmed"	/* see consensus/worker/duplicate.c in the extension */
 #define AS_ARCHIVER		"MTM_AS_ARCHIVER"	/* set in a process that has the archiver's variables; "due" for a routine backup */
 #define DATA_DIR_LINE	2		/* of postmaster.pid */
 #define START_TIME_LINE 3
@@ -50,6 +51,7 @@
 #define FULL_EVERY_S	(7 * 24 * HOUR_S)
 #define RETRY_S			300
 #define ONLINE_WAIT_MS	60000
+#define CONFIRM_WAIT_MS	15000
 #define CHECKPOINT_MS	3600000
 #define POLL_MS			500
 
@@ -237,6 +239,21 @@ continue_backups(const struct backup *b, const char *path, int hours)
 		(void) file_write(ARCHIVED_FILE, text_format("version = 1\nstanza = %s\nposition = %llu\n", b->stanza, end), 0640);
 }
 
+/* A clone of the node's machine has the same stanza.  Only the server that the other members reach may write to it. */
+static enum mtm_exit
+await_confirmation(const struct backup *b)
+{
+	for (const int64_t deadline = clock_ms() + CONFIRM_WAIT_MS; path_exists(UNCONFIRMED_FILE); sleep_ms(POLL_MS))
+	{
+		if (clock_ms() < deadline && strncmp(pid_file_line(".", STATUS_LINE), "stopping", 8) != 0)
+			continue;
+		fail(MTM_EXIT_REFUSED, "not archiving to stanza %s: no other member has connected to this server since it started", b->stanza);
+		hint("It might be a clone of the node. If it is not, and the other members are gone, remove %s/" UNCONFIRMED_FILE ".", b->dir);
+		return MTM_EXIT_REFUSED;
+	}
+	return MTM_EXIT_OK;
+}
+
 enum mtm_exit
 run_backup_push(const struct invocation *inv)
 {
@@ -246,7 +263,7 @@ run_backup_push(const struct invocation *inv)
 	int			hours;
 	enum mtm_exit rc = option_int(inv, OPT_BACKUP_EVERY, 24, 1, 24 * 366, &hours) ? identify(&b) : MTM_EXIT_USAGE;
 
-	if (rc != MTM_EXIT_OK)
+	if (rc != MTM_EXIT_OK || (rc = await_confirmation(&b)) != MTM_EXIT_OK)
 		return rc;
 	error = pgbackrest(&b, push);
 

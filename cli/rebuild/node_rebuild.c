@@ -32,6 +32,7 @@
 
 #include "../base/clock.h"
 #include "../base/confirm.h"
+#include "../base/escape.h"
 #include "../base/files.h"
 #include "../base/process.h"
 #include "../base/text.h"
@@ -124,6 +125,18 @@ identity_path(const struct rebuild *r)
 	return text_format("%s/pg_multimaster/node", r->s.dir);
 }
 
+/* The node file from before the rebuild, even if pg_multimaster is lost.  NULL for a copy or any other server. */
+static const char *
+former_identity(const struct rebuild *r)
+{
+	const char *text = file_read(identity_path(r), true);
+
+	if (text_line_value(text, "node_id") != NULL || path_exists(text_format("%s/pg_multimaster/copied_from", r->s.dir)) ||
+		!path_exists(text_format("%s/" NODE_MARK, r->s.dir)))
+		return text;
+	return file_read(text_format("%s/" NODE_MARK, r->s.dir), true);
+}
+
 static const char *
 member_value(const struct rebuild *r, const struct primary *p, const char *column)
 {
@@ -135,7 +148,7 @@ static enum mtm_exit
 identify(struct rebuild *r, const struct primary *p)
 {
 	const char *word = r->inv->argument[0];
-	const char *text = file_read(identity_path(r), true);
+	const char *text = former_identity(r);
 	const char *id;
 	const char *cluster;
 	const char *ours = primary_value(p, "SELECT cluster_id FROM mtm.status()");
@@ -222,7 +235,7 @@ find_address(struct rebuild *r, const struct primary *p)
 	if (conninfo == NULL && r->step != NULL)
 		conninfo = text_format("host=%s%s%s", conninfo_value(r->host), r->port ? " port=" : "", r->port ? r->port : "");
 	if (conninfo == NULL)
-		conninfo = recorded_conninfos(file_read(identity_path(r), true), r->number);
+		conninfo = recorded_conninfos(former_identity(r), r->number);
 	if (conninfo == NULL)
 		conninfo = joined_conninfo(r);
 	r->host = option_text(r->inv, OPT_NODE_HOST, conninfo ? conninfo_option(conninfo, "host") : NULL);
@@ -243,7 +256,7 @@ find_address(struct rebuild *r, const struct primary *p)
 static const char *
 end_reason(const struct rebuild *r)
 {
-	return text_line_value(file_read(identity_path(r), true), "ended");
+	return text_line_value(former_identity(r), "ended");
 }
 
 /* Lists what exists only here, and refuses to lose it unasked */
@@ -257,7 +270,7 @@ check_losses(struct rebuild *r, const struct primary *p)
 		.node = r->number,
 		.host = r->host,
 		.port = r->port ? r->port : p->port,
-		.database_oid = text_line_value(file_read(identity_path(r), true), "database_oid"),
+		.database_oid = text_line_value(former_identity(r), "database_oid"),
 		.scratch = text_format("%s/scratch", r->kept),
 		.discard_rows = option_given(r->inv, OPT_DISCARD_LOCAL_ROWS),
 		.discard_all = option_overrides(r->inv, OPT_DISCARD_LOCAL_DATA)
@@ -511,6 +524,20 @@ check_others(const struct rebuild *r, const struct primary *p)
 	return primary_check(&r->s, p);
 }
 
+/* The copy would fail at the damaged page, after this node's data has been given up */
+static enum mtm_exit
+check_source_intact(const struct primary *p)
+{
+	const char *damaged = primary_value(p, "SELECT coalesce(string_agg(coalesce(quote_ident(datname), 'the shared catalogs'), ', '), '')"
+										" FROM pg_stat_database WHERE checksum_failures > 0");
+
+	if (damaged == NULL || damaged[0] == '\0')
+		return damaged ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+	fail(MTM_EXIT_REFUSED, "node %d has found damaged pages in %s", p->node_id, printable(damaged));
+	hint("Specify another node with --from. If the damage has been repaired, call pg_stat_reset() in those databases, and retry.");
+	return MTM_EXIT_REFUSED;
+}
+
 static enum mtm_exit
 check_majority(const struct rebuild *r, const struct primary *p)
 {
@@ -541,7 +568,7 @@ begin(struct rebuild *r, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = data_check_tablespaces(r->s.dir, p);
 	if (rc == MTM_EXIT_OK)
-		rc = keep_examine(r, path_exists(identity_path(r)));
+		rc = keep_examine(r, former_identity(r) != NULL);
 	if (rc == MTM_EXIT_OK)
 		rc = rebuild_preflight(&r->s, p, r->own_rules);
 	if (rc == MTM_EXIT_OK)
@@ -592,6 +619,8 @@ prepare_as_owner(void *arg)
 		return rc;
 	sandbox_clear_environment();
 	rc = primary_require_node(&p);
+	if (rc == MTM_EXIT_OK && (r->step == NULL || strcmp(r->step, "settings") != 0))
+		rc = check_source_intact(&p);
 	if (rc == MTM_EXIT_OK && r->step == NULL)
 		rc = keep_check_directory(r);
 	/* what was left of a rebuild that had ended */

@@ -9,6 +9,8 @@
  * travel.  A page with the same digest has what a copy made at that moment would have.
  * Changes are spread: where one page of a hundred differs, so does nearly each longer piece.
  *
+ * Page checksums are verified before a page is written, and also for the pages that are kept.
+ *
  * Left out are the files that pg_basebackup leaves out, and for the same reasons; the WAL
  * comes through the standby's slot.  The user's files are neither copied nor touched here
  * (data_directory.h), except for postgresql.auto.conf.
@@ -43,6 +45,7 @@
 #include "../base/text.h"
 #include "../server/connection.h"
 #include "../standby/data_directory.h"
+#include "../standby/page_checksums.h"
 
 #define PAGE			MTM_DIGEST_PAGE
 #define FETCH_BYTES		(2 * 1024 * 1024)	/* fetched at once, in so many runs of pages */
@@ -87,6 +90,7 @@ struct refresh
 	const char *session;		/* that has begun the backup */
 	int			max_rate_kb;	/* per second, for all processes together; 0: unlimited */
 	mode_t		mask;			/* umask that preserves the directory's group access */
+	bool		has_checksums;
 	bool		is_worker;
 	bool		has_written;	/* to the file at hand */
 	struct shared *shared;
@@ -154,6 +158,13 @@ failed_there(const struct refresh *r, const PGresult *result)
 {
 	return failed(r, PQstatus(r->conn) == CONNECTION_OK ? MTM_EXIT_INTERNAL : MTM_EXIT_CONNECT,
 				  text_format("could not copy the data: %s", result_error(result, r->conn)));
+}
+
+/* For the result of a function in page_checksums.h */
+static enum mtm_exit
+stop_if_damaged(const struct refresh *r, const char *damage)
+{
+	return damage ? failed(r, MTM_EXIT_CONFIG, text_format("%s; specify another node with --from", damage)) : MTM_EXIT_OK;
 }
 
 /* ---- what is there ---- */
@@ -303,7 +314,9 @@ fetch(struct refresh *r, int fd, const char *path, const char *offsets, const ch
 		int64_t		offset = read_int64(PQgetvalue(result, i, 0));
 		int64_t		len = PQgetlength(result, i, 2);	/* 0 also when it is gone */
 
-		if (!write_at(fd, PQgetvalue(result, i, 2), len, offset))
+		if (r->has_checksums)
+			rc = stop_if_damaged(r, pages_check(r->conn, path, offset, PQgetvalue(result, i, 2), len));
+		if (rc == MTM_EXIT_OK && !write_at(fd, PQgetvalue(result, i, 2), len, offset))
 			rc = failed_here(r, path);
 		r->has_written = true;
 		atomic_fetch_add(&r->shared->fetched, len);
@@ -444,6 +457,8 @@ refresh_file(struct refresh *r, const struct remote_file *f)
 		(ftruncate(fd, end) != 0 || fdatasync(fd) != 0))
 		rc = failed_here(r, f->path);
 	close(fd);
+	if (rc == MTM_EXIT_OK && !gone && r->has_checksums)
+		rc = stop_if_damaged(r, pages_check_file(r->conn, r->dir, f->path));
 	/* it went while we looked: the WAL says so, too */
 	if (rc == MTM_EXIT_OK && gone && unlink(local(r, f->path)) != 0)
 		rc = failed_here(r, f->path);
@@ -664,6 +679,7 @@ refresh_directory(const char *dir, const struct primary *p, int max_rate_kb)
 		return MTM_EXIT_INTERNAL;
 	if (connection_value(p->conn, "SELECT pg_backup_start('mtm node rebuild', true)", 0, CHECKPOINT_MS) == NULL)
 		return fail(MTM_EXIT_INTERNAL, "could not start the backup: %s", PQerrorMessage(p->conn));
+	r.has_checksums = pages_have_checksums(p->conn);
 	r.session = primary_value(p, "SELECT " SESSION " FROM pg_stat_activity WHERE pid = pg_backend_pid()");
 	r.shared = mmap(NULL, sizeof(*r.shared), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
 	if (r.shared == MAP_FAILED)

@@ -35,6 +35,7 @@
 #define STANDBY_UNFINISHED "unfinished" /* there, too: see standby_create.c */
 #define NODE_RUN_SETTINGS "mtm-run.conf"	/* in DIR, and during a join also in DIR.run */
 #define NODE_RUN_CERT "# certificate"	/* a line of the latter, with the unquoted ssl_cert_file */
+#define NODE_MARK "pg_logical/multimaster_node"	/* in DIR: the extension's second copy of the node file */
 #define STANDBY_ROLE_COMMENT "standby made by mtm"
 #define STANDBY_ANSWER_MS 10000 /* for a statement that should take no time */
 

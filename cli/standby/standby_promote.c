@@ -220,7 +220,8 @@ release_copy(const struct standby *s)
 {
 	const char *text = file_read(copied_path(s), false);
 
-	return text != NULL && file_write(copied_path(s), text_format("read_only = off\n%s", text), 0600);
+	return text != NULL && path_remove(text_format("%s/" NODE_MARK, s->dir)) &&
+		file_write(copied_path(s), text_format("read_only = off\n%s", text), 0600);
 }
 
 /*

@@ -28,6 +28,7 @@
 #include "../server/server_processes.h"
 #include "archive.h"
 #include "data_directory.h"
+#include "page_checksums.h"
 #include "run.h"
 #include "standby_options.h"
 
@@ -146,6 +147,7 @@ rewind_directory(const struct rejoining *r, const struct primary *p)
 	"--source-server", s->primary, strcmp(s->conf, s->dir) == 0 ? NULL : "--config-file",
 	text_format("%s/postgresql.conf", s->conf), NULL};
 	const char *password = PQconnectionUsedPassword(p->conn) ? PQpass(p->conn) : NULL;
+	const time_t started = time(NULL) - 1;	/* the times of files lag behind */
 	const char *output;
 	int			rc;
 
@@ -163,7 +165,8 @@ rewind_directory(const struct rejoining *r, const struct primary *p)
 		setenv("PGPASSWORD", password, 1);
 	rc = process_capture(argv, &output);
 	unsetenv("PGPASSWORD");
-	if (rc == 0)
+	/* pg_rewind does not verify what it copies */
+	if (rc == 0 && (!pages_have_checksums(p->conn) || (output = pages_check_directory(p->conn, s->dir, started)) == NULL))
 	{
 		progress("pg_rewind synchronized %s with the primary", s->dir);
 		return true;

@@ -402,6 +402,7 @@ struct wire_advisory
 #define WIRE_FLOW_SINCE		6
 /* The same for the sender's links */
 #define WIRE_LINKS_SINCE	8
+#define WIRE_DUPLICATES_SINCE 9
 
 #define WIRE_MAX_VERDICTS	8
 
@@ -441,6 +442,9 @@ struct wire_figures
 	struct wire_divergence divergence;
 	/* from WIRE_LINKS_SINCE on */
 	uint32_t	links;			/* a bit for itself and for each member that it is connected to */
+	/* from WIRE_DUPLICATES_SINCE on */
+	uint32_t	duplicates;		/* a bit for each member of which it turns a second server away */
+	bool		has_damaged_pages;	/* it has found a wrong page checksum */
 };
 
 struct wire_status

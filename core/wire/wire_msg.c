@@ -109,7 +109,7 @@ static uint8_t
 layout_version(uint8_t type, uint8_t version)
 {
 	if (type == WIRE_STATUS)
-		return version < 2 ? 1 : version < 6 ? 2 : version < 8 ? 6 : 8;
+		return version < 2 ? 1 : version < 6 ? 2 : version < 8 ? 6 : version < 9 ? 8 : 9;
 	if (type == RAFT_MSG_PREVOTE_REPLY || type == RAFT_MSG_VOTE_REPLY)
 		return version < 6 ? 1 : 6;
 	if (type == WIRE_TRIAL)
@@ -160,7 +160,8 @@ wire_msg_size(const struct wire_msg *m)
 			size += (size_t) m->u.fence.n_keys * sizeof(uint64_t);
 			break;
 		case WIRE_STATUS:
-			size += WIRE_MAX_PROBLEM + STATUS_FLOW_SIZE + DIVERGENCE_MAX_SIZE + sizeof(m->u.status.figures.links);
+			size += WIRE_MAX_PROBLEM + STATUS_FLOW_SIZE + DIVERGENCE_MAX_SIZE + sizeof(m->u.status.figures.links) +
+				sizeof(m->u.status.figures.duplicates) + 1;
 			break;
 		case WIRE_LOCKS:
 		case WIRE_LOCKS_REPLY:
@@ -349,6 +350,10 @@ encode_status(struct bytes_out *out, const struct wire_status *s, uint8_t versio
 	encode_divergence(out, &s->figures.divergence);
 	if (version >= WIRE_LINKS_SINCE)
 		bytes_out32(out, s->figures.links);
+	if (version < WIRE_DUPLICATES_SINCE)
+		return;
+	bytes_out32(out, s->figures.duplicates);
+	bytes_out8(out, s->figures.has_damaged_pages);
 }
 
 static void
@@ -755,6 +760,10 @@ decode_status(struct bytes_in *in, struct wire_status *s, uint8_t version)
 	decode_divergence(in, &s->figures.divergence);
 	if (version >= WIRE_LINKS_SINCE)
 		s->figures.links = bytes_in32(in);
+	if (version < WIRE_DUPLICATES_SINCE)
+		return;
+	s->figures.duplicates = bytes_in32(in);
+	s->figures.has_damaged_pages = bytes_in_bool(in);
 }
 
 static void

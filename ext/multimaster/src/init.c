@@ -25,6 +25,7 @@
 #include "commands/maintenance/concurrent.h"
 #include "commands/xid/xid.h"
 #include "consensus/worker/consensus.h"
+#include "consensus/worker/duplicate.h"
 #include "commands/ddl/ddl.h"
 #include "capture/bypass/guard.h"
 #include "hooks.h"
@@ -143,7 +144,10 @@ startup_memory(void)
 		mtm_copied_check();
 		mtm_shared->is_node = mtm_node_file_exists();
 		if (mtm_shared->is_node)
+		{
 			mtm_shared->collation_check = MTM_COLLATIONS_UNCHECKED;
+			mtm_duplicate_hold_archive();
+		}
 		mtm_slots_startup();
 	}
 }

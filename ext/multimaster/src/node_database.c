@@ -757,6 +757,7 @@ mtm_database_local(const struct order *order, struct order_local *local)
 	local->writer = mtm_writer_is_me();
 	mtm_figures_read(&local->figures);
 	local->figures.table_lockers = mtm_lockers_nodes();
+	local->figures.has_damaged_pages = mtm_shared->has_damaged_pages;
 	mtm_throttle_figures(&local->figures);
 	mtm_divergence_read(&local->figures.divergence);
 }

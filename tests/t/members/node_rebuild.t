@@ -98,7 +98,7 @@ ok(-e "$dir2.before-mtm/pg_multimaster/notes.txt" && !-e "$dir2.rebuild", 'where
 # --- its node file is damaged ---
 
 $c->stop(3);
-truncate "$dir3/pg_multimaster/node", 0 or die $!;
+truncate "$dir3/$_", 0 or die $! for 'pg_multimaster/node', 'pg_logical/multimaster_node';
 $c->start(3);
 mtm_is('a directory that does not tell whose it is', 6, qr/node file .* is damaged.*--replace-directory/s, 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes');
 mtm_ok('is rebuilt for who knows it', 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes', '--force');

@@ -21,6 +21,7 @@
 #include "admin/functions/admin.h"
 #include "admin/major_upgrade/major.h"
 #include "base/peer/peer.h"
+#include "consensus/worker/duplicate.h"
 #include "replication/async_merge/merge.h"
 #include "replication/changes/replay.h"
 #include "replication/commit/commit.h"
@@ -93,6 +94,12 @@ append_option(StringInfo word, const char *keyword, const char *value)
 	}
 }
 
+static bool
+has_known_damage(const MtmMemberStatus *m)
+{
+	return m->figures.has_damaged_pages || m->figures.divergence.quarantined || m->figures.divergence.stopped_at != 0;
+}
+
 /*
  * To be run on the member's machine.  The source is another node, preferably one that is
  * online.  NULL in an asynchronous cluster, whose nodes leave and join again instead.
@@ -108,7 +115,7 @@ rebuild_command(const Findings *f, const MtmMemberStatus *m)
 	if (!f->logged_in)
 		return psprintf("mtm node rebuild %d", m->id);
 	for (const MtmMemberStatus *other = &f->members[1]; other <= &f->members[MTM_MAX_NODES]; other++)
-		if (other->id != 0 && other != m && other->kind == RAFT_VOTER && !other->lost &&
+		if (other->id != 0 && other != m && other->kind == RAFT_VOTER && !other->lost && !has_known_damage(other) &&
 			(source == NULL || (!mtm_member_is_online(source) && mtm_member_is_online(other))))
 			source = other;
 	initStringInfo(&from);
@@ -449,6 +456,25 @@ diagnose_links(Findings *f, const MtmLinkCause *causes)
 	f->local = false;
 }
 
+/* Only the members that turn a second server away know its address */
+static void
+diagnose_duplicates(Findings *f)
+{
+	const uint32 seen_here = mtm_duplicates();
+	uint32		ids = seen_here;
+
+	for (const MtmMemberStatus *m = &f->members[1]; m <= &f->members[MTM_MAX_NODES]; m++)
+		if (m->id != 0 && m->connected && m->status_known)
+			ids |= m->figures.duplicates;
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+	{
+		if (ids >> id & 1)
+			mtm_problem(f, "duplicate_node", MTM_RISK, id, "There are two servers with the identity of node %d. The second one%s is turned away.", id,
+						f->logged_in && (seen_here >> id & 1) ? psprintf(", at %s,", mtm_duplicate_address(id)) : "")->remedy =
+				"Stop the server that is not at the node's address, and disable its service. Unless it uses automatic backups, check that it has not written to the node's WAL archive.";
+	}
+}
+
 /* ---- asynchronous clusters ---- */
 
 static void
@@ -513,6 +539,14 @@ mtm_diagnose_members(Findings *f)
 			"To make it a standalone server that keeps its data, run SELECT mtm.node_forget(cluster_id) FROM mtm.status(). " MTM_FORGET_WARNING;
 		return;
 	}
+	if (my_state != ORDER_NODE_ONLINE && mtm_is_second_server())
+	{
+		mtm_problem(f, "duplicate_node", MTM_OUTAGE, f->my_id,
+					"There are two servers with the identity of node %d. This one is not at the node's address, and is turned away.", f->my_id)->remedy =
+			"Stop this server, and disable its service. To move the node here instead, stop the other server and run \"mtm node rebuild\".";
+		return;
+	}
+	diagnose_duplicates(f);
 	if (mtm_shared->eventual)
 		diagnose_asynchronous(f);
 	mtm_link_causes_copy(causes);

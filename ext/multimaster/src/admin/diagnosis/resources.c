@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * resources.c
- *		Samples disks, certificate files and the backup record for the rules.
+ *		Samples disks, certificate files, the backup record and checksum failures for the rules.
  *
  * A file system can hang, and the HTTP worker must go on answering health checks.  So once
  * a second it starts a thread for the system calls, and later evaluates what that has found.
@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "admin/setup_check/match.h"
+#include "base/compat/checksum_failures.h"
 #include "diagnosis_private.h"
 
 #define AREA_NAME		"multimaster resources"
@@ -116,6 +117,29 @@ start_sample(void)
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
+/* InvalidOid stands for the shared catalogs */
+static bool
+has_checksum_failures(Oid database)
+{
+	const PgStat_StatDBEntry *entry = pgstat_fetch_stat_dbentry(database);
+
+	return entry != NULL && mtm_checksum_failures(entry) > 0;
+}
+
+static void
+review_checksums(void)
+{
+	List	   *databases = mtm_db_list();
+	bool		found = has_checksum_failures(InvalidOid);
+	ListCell   *lc;
+
+	foreach(lc, databases)
+		found |= has_checksum_failures(lfirst_oid(lc));
+	mtm_shared->has_damaged_pages = found;
+	list_free(databases);
+	pgstat_clear_snapshot();
+}
+
 void
 mtm_resources_poll(void)
 {
@@ -135,6 +159,7 @@ mtm_resources_poll(void)
 	{
 		due_ms = mtm_lease_clock_ms() + PERIOD_MS;
 		unanswered++;
+		review_checksums();
 		if (!sampling)
 			start_sample();
 	}

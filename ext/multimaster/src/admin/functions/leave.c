@@ -24,7 +24,7 @@ mtm_node_leave(const char *uuid)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to remove a server from its cluster")));
-	if (!mtm_node_file_load(&config))
+	if (!mtm_node_file_load_from(mtm_node_file_is_lost() ? MTM_MARK_FILE : MTM_NODE_FILE, &config))
 		return false;
 	if (strcmp(config.cluster_uuid, uuid) != 0)
 		ereport(ERROR,

@@ -107,6 +107,12 @@ mtm_copied_check(void)
 
 	if (sign != NULL && file_exists(MTM_NODE_FILE))
 		give_up_identity(sign);
+	else if (sign != NULL && mtm_node_file_is_lost())
+	{
+		/* the backup has left out pg_multimaster */
+		(void) MakePGDirectory(MTM_DIRECTORY);
+		mtm_write_text_file(MTM_COPIED_FILE, mtm_read_text_file(MTM_MARK_FILE));
+	}
 	may_be_read_only = file_exists(MTM_COPIED_FILE);
 	if (sign != NULL && may_be_read_only && read_only_value() == NULL)
 		set_read_only("on");
@@ -131,6 +137,7 @@ mtm_copied_release(void)
 
 	if (!mtm_copied_is_read_only(&config))
 		return;
+	mtm_node_unmark_database();
 	set_read_only("off");
 	ereport(LOG, (errmsg("this copy of node %d now accepts writes as a standalone server", config.node_id)));
 }

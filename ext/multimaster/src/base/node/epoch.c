@@ -64,17 +64,18 @@ write_starts(int first)
 }
 
 /*
- * The epoch is at least the number of seconds since 2020, so that a rebuilt node,
- * which has no file, continues past the epochs of its former data directory.
+ * A rebuilt node has no file, but must continue past the epochs of its former data directory.  So it
+ * begins above highest_seen.  Sources before release 1.9 do not record that, and therefore an
+ * epoch is also at least the number of seconds since 2020.
  */
 uint32
-mtm_next_epoch(void)
+mtm_next_epoch(uint32 highest_seen)
 {
 	int64		seconds = (int64) time(NULL) - EPOCHS_BEGIN;
 	Start	   *current = &starts[0];
 
 	read_earlier_starts();
-	current->epoch = n_starts > 1 ? starts[1].epoch + 1 : 1;
+	current->epoch = n_starts > 1 ? starts[1].epoch + 1 : highest_seen + 1;
 	if (seconds > current->epoch && seconds < PG_INT32_MAX)
 		current->epoch = (uint32) seconds;
 	if (!pg_strong_random(&current->nonce, sizeof(current->nonce)))

@@ -12,6 +12,9 @@
  *	 copied_from	in place of node: which node this data directory is a copy
  *				of, and is not (copied.c).  Beside node: the copy joins the cluster
  *
+ * pg_logical/multimaster_node is a second copy of the node file.  It lies with the database, so that
+ * a node whose pg_multimaster is lost or not mounted does not start as a standalone server.
+ *
  * A configuration entry of the log is raft_config_encode() followed, for each
  * member in the same order, by u16 length and the conninfo.  The length's highest
  * bit marks a referee.  At the end, u32: the ids that no new node may have, because
@@ -30,6 +33,7 @@
 #define MTM_DIRECTORY		"pg_multimaster"
 #define MTM_LOG_DIRECTORY	"pg_multimaster/log"
 #define MTM_NODE_FILE		MTM_DIRECTORY "/node"
+#define MTM_MARK_FILE		"pg_logical/multimaster_node"
 #define MTM_EPOCH_FILE		MTM_DIRECTORY "/epoch"
 /* Why such a node is disabled */
 #define MTM_PARTED_REASON	"it was taken out of its cluster, and what was written here since is nowhere else"
@@ -80,7 +84,13 @@ extern uint64 mtm_log_epoch(void);
  * on: stop applying, refuse service, tell why in mtm.status(). */
 extern void mtm_node_disable(const char *reason);
 
+/* Is the data directory a node's?  Also true if its node file is lost. */
 extern bool mtm_node_file_exists(void);
+/* Does the database belong to a node or a copy, although pg_multimaster does not say so? */
+extern bool mtm_node_file_is_lost(void);
+/* Copies the node file to MTM_MARK_FILE.  ERROR if that shows the database to be another node's. */
+extern void mtm_node_mark_database(const MtmNodeConfig *config);
+extern void mtm_node_unmark_database(void);
 /* false: this node is in no cluster.  A damaged file is an ERROR. */
 extern bool mtm_node_file_load(MtmNodeConfig *config);
 extern bool mtm_node_file_load_from(const char *path, MtmNodeConfig *config);
@@ -107,8 +117,8 @@ extern bool mtm_node_leave(const char *uuid);
 
 /* ---- starts of the consensus worker (epoch.c) ---- */
 
-/* Durably record a new start, and return its epoch */
-extern uint32 mtm_next_epoch(void);
+/* Durably record a new start, and return its epoch.  highest_seen is that of any member, or 0. */
+extern uint32 mtm_next_epoch(uint32 highest_seen);
 extern uint32 mtm_epoch_nonce(void);
 /* Did another data directory of this node make that start? */
 extern bool mtm_epoch_is_foreign(uint32 epoch, uint32 nonce);

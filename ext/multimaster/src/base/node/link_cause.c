@@ -136,6 +136,7 @@ mtm_link_fault_name(MtmLinkFault fault)
 		case MTM_LINK_UNREACHABLE:
 			return "unreachable";
 		case MTM_LINK_NOT_LET_IN:
+		case MTM_LINK_DUPLICATE:
 			return "not let in";
 		case MTM_LINK_NO_MEMBER:
 			return "no member";
@@ -143,16 +144,28 @@ mtm_link_fault_name(MtmLinkFault fault)
 	return NULL;
 }
 
-bool
-mtm_was_dropped(void)
+static bool
+has_fault(MtmLinkFault fault)
 {
 	MtmLinkCause causes[MTM_MAX_NODES + 1];
 
 	mtm_link_causes_copy(causes);
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
-		if (causes[i].fault == MTM_LINK_NO_MEMBER)
+		if (causes[i].fault == fault)
 			return true;
 	}
 	return false;
+}
+
+bool
+mtm_was_dropped(void)
+{
+	return has_fault(MTM_LINK_NO_MEMBER);
+}
+
+bool
+mtm_is_second_server(void)
+{
+	return has_fault(MTM_LINK_DUPLICATE);
 }

@@ -28,7 +28,8 @@ typedef enum MtmLinkFault
 	MTM_LINK_FINE = 0,			/* connected, or not tried yet */
 	MTM_LINK_UNREACHABLE,		/* nobody answers at its address */
 	MTM_LINK_NOT_LET_IN,		/* its server answers, and refuses this node */
-	MTM_LINK_NO_MEMBER			/* ... since it knows of no such member: it was dropped */
+	MTM_LINK_NO_MEMBER,			/* ... since it knows of no such member: it was dropped */
+	MTM_LINK_DUPLICATE			/* ... since another server is this node */
 } MtmLinkFault;
 
 typedef struct MtmLinkCause
@@ -51,5 +52,7 @@ extern const char *mtm_link_fault_name(MtmLinkFault fault);
 
 /* Does another member say that it knows no such node as this one? */
 extern bool mtm_was_dropped(void);
+/* ... or that another server is this node? */
+extern bool mtm_is_second_server(void);
 
 #endif							/* MTM_LINK_CAUSE_H */

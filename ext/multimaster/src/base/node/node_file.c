@@ -169,13 +169,49 @@ mtm_node_file_load_from(const char *path, MtmNodeConfig *config)
 	return true;
 }
 
-bool
-mtm_node_file_exists(void)
+/* A file that an error hides counts as present */
+static bool
+may_exist(const char *path)
 {
 	struct stat st;
 
-	/* whatever hides the file: a node is safe when it is taken for one */
-	return stat(MTM_NODE_FILE, &st) == 0 || errno != ENOENT;
+	return stat(path, &st) == 0 || errno != ENOENT;
+}
+
+bool
+mtm_node_file_is_lost(void)
+{
+	return !may_exist(MTM_NODE_FILE) && !may_exist(MTM_COPIED_FILE) && may_exist(MTM_MARK_FILE);
+}
+
+bool
+mtm_node_file_exists(void)
+{
+	return may_exist(MTM_NODE_FILE) || mtm_node_file_is_lost();
+}
+
+void
+mtm_node_mark_database(const MtmNodeConfig *config)
+{
+	const char *text = mtm_read_text_file(MTM_NODE_FILE);
+	const char *mark = mtm_read_text_file(MTM_MARK_FILE);
+	const char *id = mtm_find_text_value(mark, "node_id");
+
+	/* a node that is joining has the mark of its source */
+	if (id != NULL && atoi(id) != config->node_id && !config->joining)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("directory \"%s\" belongs to node %d, but the database to node %d", MTM_DIRECTORY, config->node_id, atoi(id)),
+				 errhint("Mount this node's own disk there, or rebuild the node.")));
+	if (text != NULL && (mark == NULL || strcmp(mark, text) != 0))
+		mtm_write_text_file(MTM_MARK_FILE, text);
+}
+
+void
+mtm_node_unmark_database(void)
+{
+	if (may_exist(MTM_MARK_FILE))
+		durable_unlink(MTM_MARK_FILE, ERROR);
 }
 
 bool
@@ -266,7 +302,8 @@ mtm_node_file_joined(MtmNodeConfig *config)
 void
 mtm_node_files_remove(void)
 {
-	/* the node file first: without it the rest means nothing */
+	/* in this order, so that a crash leaves either a complete node or none */
+	mtm_node_unmark_database();
 	if (unlink(MTM_NODE_FILE) < 0 && errno != ENOENT)
 		ereport(ERROR,
 				(errcode_for_file_access(),

@@ -96,6 +96,11 @@ mtm_refuse(int elevel, MtmRefused what)
 		why = psprintf("an error keeps it from applying replicated transactions: %s", cause.error);
 		hint = psprintf("%s  This node then resumes automatically; use another one meanwhile.", cause.remedy);
 	}
+	else if (state != ORDER_NODE_ONLINE && mtm_is_second_server())
+	{
+		why = "another server has the same identity, and is the cluster's member";
+		hint = "Stop this server, and disable its service.";
+	}
 	else if (state == ORDER_NODE_ISOLATED || (state == ORDER_NODE_ONLINE && mtm_shared->cut_off))
 	{
 		why = "it has no connection to a majority of the cluster";

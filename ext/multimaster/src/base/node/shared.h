@@ -134,6 +134,7 @@ typedef struct MtmShared
 	/* Written by the HTTP worker alone (admin/diagnosis/disks.c) */
 	volatile bool disk_full;
 	volatile bool no_room_for_vote;
+	volatile bool has_damaged_pages;	/* likewise (admin/diagnosis/resources.c) */
 	/* The node drains because of disk_full.  Written by the worker alone (consensus/worker/writer_lease.c) */
 	volatile bool disk_drains;
 

@@ -4,7 +4,7 @@
  *		Is this server a node?  Also while its consensus worker has not started.
  *
  * Shared memory has a node's number only when the worker has read the node file and saved
- * its next epoch.  With a full disk or a damaged file, that takes until somebody helps.
+ * its next epoch.  With a full disk or a damaged or lost file, that takes until somebody helps.
  *
  * U1. The node file makes a server a node, not the number in shared memory.  Nobody is
  *	   told that such a server is in no cluster, and nothing makes it one of another
@@ -27,7 +27,8 @@
 static MtmUnstarted
 peek_at_node_file(void)
 {
-	const char *text = access(MTM_NODE_FILE, R_OK) == 0 ? mtm_read_text_file(MTM_NODE_FILE) : NULL;
+	const char *path = mtm_node_file_is_lost() ? MTM_MARK_FILE : MTM_NODE_FILE;
+	const char *text = access(path, R_OK) == 0 ? mtm_read_text_file(path) : NULL;
 	const char *id = mtm_find_text_value(text, "node_id");
 	MtmUnstarted node = {.node_id = id ? (int) strtol(id, NULL, 10) : 0,.cluster_uuid = mtm_find_text_value(text, "cluster")};
 
@@ -76,8 +77,9 @@ mtm_unstarted_why(void)
 const char *
 mtm_unstarted_remedy(void)
 {
-	return mtm_start_error() ? "It retries every second.  Fix the cause; see the server log for details." :
-		"Retry in a moment.  If the problem persists, see the server log.";
+	if (mtm_start_error() == NULL)
+		return "Retry in a moment.  If the problem persists, see the server log.";
+	return "It retries every second.  Fix the cause; see the server log for details.  If its files are lost or damaged, run \"mtm node rebuild\".";
 }
 
 const char *

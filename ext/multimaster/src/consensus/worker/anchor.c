@@ -15,6 +15,10 @@
  * worker wait for the disk during a failover: an outdated anchor is still a
  * committed entry, and a missing one only skips the check.
  *
+ * The file also has the highest epoch with which any member has started.  A new
+ * or rebuilt node gets the file with its database, and begins above that epoch.
+ * Its own clock might be behind the one that its predecessor once had.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -31,12 +35,23 @@
 #define ANCHOR_FILE		"pg_logical/multimaster_anchor"
 /* Fixed length, within one sector: the file is overwritten in place */
 #define ANCHOR_FORMAT	"version = 1\ncluster = %016llx\nindex = %020llu\nterm = %020llu\n"
+#define EPOCH_FORMAT	"epoch = %010u\n"	/* follows since release 1.9 */
 
 static unsigned long long anchor_cluster;
 static unsigned long long anchor_index = 0;
 static unsigned long long anchor_term = 0;
+static uint32 highest_epoch = 0;
 static bool unchecked = false;	/* loaded, and not yet compared with the log */
 static bool dirty = false;
+
+uint32
+mtm_anchor_load_epoch(void)
+{
+	const char *value = mtm_has_database ? mtm_find_text_value(mtm_read_text_file(ANCHOR_FILE), "epoch") : NULL;
+
+	highest_epoch = value ? (uint32) strtoul(value, NULL, 10) : 0;
+	return highest_epoch;
+}
 
 void
 mtm_anchor_load(uint64 cluster)
@@ -65,30 +80,31 @@ mtm_anchor_check(struct log_store *store, uint64 upto)
 }
 
 void
-mtm_anchor_advance(uint64 index, uint64 term)
+mtm_anchor_advance(uint64 index, uint64 term, uint32 epoch)
 {
-	bool		new_term = term != anchor_term;
+	const bool	save_now = term != anchor_term || epoch > highest_epoch;
 
+	highest_epoch = Max(highest_epoch, epoch);
 	if (!mtm_has_database || unchecked || index <= anchor_index)
 		return;
 	anchor_index = index;
 	anchor_term = term;
 	dirty = true;
-	if (new_term)
+	if (save_now)
 		mtm_anchor_save();
 }
 
 void
 mtm_anchor_save(void)
 {
-	char		text[128];
+	char		text[160];
 	int			len;
 	int			fd;
 
 	if (!dirty)
 		return;
 	dirty = false;
-	len = snprintf(text, sizeof(text), ANCHOR_FORMAT, anchor_cluster, anchor_index, anchor_term);
+	len = snprintf(text, sizeof(text), ANCHOR_FORMAT EPOCH_FORMAT, anchor_cluster, anchor_index, anchor_term, highest_epoch);
 	fd = BasicOpenFile(ANCHOR_FILE, O_WRONLY | O_CREAT | PG_BINARY);
 	if (fd >= 0)
 		errno = ENOSPC;			/* a short write does not set it */

@@ -13,6 +13,8 @@
 #include "consensus/raft_log/log.h"
 #include "base/node/node.h"
 
+/* Returns the highest epoch that the database has seen any member start with, or 0 */
+extern uint32 mtm_anchor_load_epoch(void);
 extern void mtm_anchor_load(uint64 cluster);
 
 /*
@@ -21,8 +23,8 @@ extern void mtm_anchor_load(uint64 cluster);
  */
 extern uint64 mtm_anchor_check(struct log_store *store, uint64 upto);
 
-/* This committed entry is, or is about to be, applied to the database */
-extern void mtm_anchor_advance(uint64 index, uint64 term);
+/* This committed entry is, or is about to be, applied to the database.  epoch is that of its origin, or 0. */
+extern void mtm_anchor_advance(uint64 index, uint64 term, uint32 epoch);
 
 /* The worker exits */
 extern void mtm_anchor_save(void);

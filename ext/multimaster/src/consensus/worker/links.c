@@ -13,6 +13,7 @@
 
 #include "base/node/node.h"
 #include "base/peer/peer.h"
+#include "duplicate.h"
 #include "links.h"
 #include "renewal.h"
 #include "stranger.h"
@@ -176,6 +177,8 @@ fault_of(const PGresult *answer)
 
 	if (sqlstate == NULL)
 		return MTM_LINK_UNREACHABLE;	/* no answer: the connection broke */
+	if (strcmp(sqlstate, "42710") == 0)
+		return MTM_LINK_DUPLICATE;
 	return strcmp(sqlstate, "22023") == 0 ? MTM_LINK_NO_MEMBER : MTM_LINK_NOT_LET_IN;
 }
 
@@ -335,10 +338,10 @@ static void
 start_link(int id, uint64 now_ms)
 {
 	Link	   *l = &links[id];
-	char		call[192];
+	char		call[288];
 
-	snprintf(call, sizeof(call), "CALL %s.peer_link(%d, '" INT64_FORMAT "', %u)%s",
-			 l->schema, self, (int64) cluster_id, self_epoch, mtm_stranger_comment());
+	snprintf(call, sizeof(call), "CALL %s.peer_link(%d, '" INT64_FORMAT "', %u)%s%s",
+			 l->schema, self, (int64) cluster_id, self_epoch, mtm_stranger_comment(), mtm_duplicate_comment(id));
 	if (PQsetnonblocking(l->conn, 1) != 0 || !PQsendQuery(l->conn, call))
 	{
 		close_with_libpq_error(id, now_ms);

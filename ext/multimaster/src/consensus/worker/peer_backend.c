@@ -44,6 +44,7 @@
 #include "base/compat/wait_events.h"
 #include "base/node/node.h"
 #include "base/peer/peer.h"
+#include "duplicate.h"
 #include "received.h"
 #include "renewal.h"
 #include "stranger.h"
@@ -103,6 +104,7 @@ check_caller(int from, uint64 cluster)
 				 errmsg("node %d " MTM_REPLACED_PHRASE, from),
 				 errdetail("This connection comes from the server that had its ID before."),
 				 errhint("Stop that server, and disable its service.")));
+	mtm_duplicate_note_call();
 	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
 	if (mtm_peer_links->refusal[0] != '\0')
 		ereport(ERROR,
@@ -110,6 +112,7 @@ check_caller(int from, uint64 cluster)
 				 errmsg("node %d" MTM_LINK_DISABLED "%s", mtm_shared->my_id, mtm_peer_links->refusal),
 				 errhidestmt(true)));
 	LWLockRelease(mtm_shared->status_lock);
+	mtm_duplicate_check_caller(from, debug_query_string);
 }
 
 static void

@@ -62,6 +62,7 @@
 #include "consensus.h"
 #include "deferred.h"
 #include "disk.h"
+#include "duplicate.h"
 #include "handover.h"
 #include "links.h"
 #include "node_state.h"
@@ -191,12 +192,19 @@ check_history(void)
 	}
 }
 
+/* No restart repairs a damaged log */
+static void
+stop_for_log_error(const struct log_error *error)
+{
+	stop_consensus(error->status == LOG_CORRUPT && mtm_has_database ? psprintf("%s; rebuild needed", error->message) : error->message);
+}
+
 static bool
 log_ok(enum log_status status)
 {
 	if (status == LOG_OK)
 		return true;
-	stop_consensus(log_last_error(store)->message);
+	stop_for_log_error(log_last_error(store));
 	return false;
 }
 
@@ -292,6 +300,15 @@ is_of_unknown_life(const struct raft_entry *entry)
 		mtm_epoch_is_foreign(txid.epoch, txid.number >> ORDER_NONCE_SHIFT);
 }
 
+static uint32
+epoch_of(const struct raft_entry *entry)
+{
+	struct wire_txid txid;
+	uint8_t		kind;
+
+	return entry->type == RAFT_ENTRY_DATA && wire_entry_peek(entry->data, entry->len, &kind, &txid) ? txid.epoch : 0;
+}
+
 static void
 op_decided(void *arg, uint64_t index, const struct raft_entry *entry,
 		   enum order_decided what, uint64_t ticket)
@@ -314,7 +331,7 @@ op_decided(void *arg, uint64_t index, const struct raft_entry *entry,
 		stop_consensus("this data directory is an old copy of the node, which has run since the copy was made; rebuild needed");
 		return;
 	}
-	mtm_anchor_advance(index, entry->term);
+	mtm_anchor_advance(index, entry->term, epoch_of(entry));
 	mtm_database_decided(index, entry, what == ORDER_LOCAL, what == ORDER_SKIP, ticket);
 }
 
@@ -564,6 +581,8 @@ update_members(void)
 	}
 	mtm_own_addresses_replace(members, n);
 	mtm_links_configure(members, n);
+	if (n == 1)
+		mtm_duplicate_release_archive();
 
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	publish_members(members, n);
@@ -588,6 +607,7 @@ publish_status(uint64 now_ms)
 	applied = local.applied;
 	local.log_bytes = applied < log_last(store) ? log_bytes_from(store, applied + 1) : 0;
 	local.figures.links = *links;
+	local.figures.duplicates = mtm_duplicates();
 	order_set_local(order, &local);
 	mtm_publish_status(order, store, &local, node.node_id, needs_rebuild, now_ms);
 	if (local.figures.links != *links)
@@ -663,7 +683,7 @@ open_store(void)
 	}
 	if (store == NULL)
 	{
-		stop_consensus(error.message);
+		stop_for_log_error(&error);
 		return;
 	}
 
@@ -679,7 +699,7 @@ open_store(void)
 	if (stopped)
 		return;
 	if (!node.joining)
-		mtm_anchor_advance(applied, log_term(store, applied));
+		mtm_anchor_advance(applied, log_term(store, applied), 0);
 
 	oo.raft.id = node.node_id;
 	oo.raft.election_timeout_ms = Max(mtm_heartbeat_recv_timeout / 2, 2 * mtm_heartbeat_send_timeout);
@@ -720,6 +740,12 @@ wait_for_node(void)
 {
 	while (!mtm_node_file_load(&node))
 	{
+		if (mtm_node_file_is_lost())
+			ereport(ERROR,
+					(errcode(ERRCODE_UNDEFINED_FILE),
+					 errmsg("file \"%s\" is missing; is the disk of the Raft log mounted?", MTM_NODE_FILE),
+					 errdetail("File \"%s\" shows that this server is a member of a cluster.", MTM_MARK_FILE),
+					 errhint("Mount that disk, or run \"mtm node rebuild\".  If the cluster is gone, make this a standalone server with SELECT mtm.node_forget(cluster_id) FROM mtm.status().")));
 		mtm_start_error_set(NULL);
 		(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_EXIT_ON_PM_DEATH, -1L, mtm_wait_event(MTM_WAIT_IDLE));
 		ResetLatch(MyLatch);
@@ -734,7 +760,7 @@ publish_node(void)
 	MtmMember	members[MTM_MAX_NODES];
 	int			n = mtm_config_parse(node.config, node.config_len, members);
 	/* not under the lock: the disk may take its time, or fail */
-	uint32		epoch = mtm_next_epoch();
+	uint32		epoch = mtm_next_epoch(mtm_anchor_load_epoch());
 
 	LWLockAcquire(s->status_lock, LW_EXCLUSIVE);
 	/* until the log tells better, so that no peer is taken for a stranger */
@@ -766,6 +792,8 @@ start_node(void)
 		if (mtm_has_database)
 			mtm_node_file_check_system(&node);
 		mtm_renewal_carry_out(&node);
+		if (mtm_has_database)
+			mtm_node_mark_database(&node);
 		/* before anybody can ask for a number */
 		if (node.eventual)
 			mtm_database_prepare(&node);
@@ -883,6 +911,7 @@ serve_alone(void)
 {
 	const MtmMemberStatus *me = &mtm_shared->member[node.node_id];
 
+	mtm_duplicate_release_archive();
 	mtm_database_start(0);
 	mtm_shared->version = WIRE_VERSION;
 	while (!is_removed())
@@ -999,7 +1028,7 @@ take_turn(void)
 		uint64		trim_from;
 
 		if (!mtm_retention_run(store, order, &overrun, &trim_from))
-			stop_consensus(log_last_error(store)->message);
+			stop_for_log_error(log_last_error(store));
 		else if (overrun)
 			need_rebuild(psprintf("the replicated log that it has not applied exceeds multimaster.max_log_size (%d MB)",
 								  mtm_max_log_size));
@@ -1020,6 +1049,7 @@ mtm_consensus_init(void)
 	mtm_received_init();
 	mtm_membership_init();
 	mtm_stranger_init();
+	mtm_duplicate_init();
 }
 
 void

@@ -1,0 +1,86 @@
+# A rebuilt node gets nothing bad from its source or its predecessor: neither a damaged page, nor the effect of a wrong clock.
+use strict;
+use warnings;
+
+use FindBin;
+use lib "$FindBin::Bin/..";
+
+use MtmCluster;
+use MtmCommand;
+use MtmServer qw(pg_program run_as_server);
+use MtmVerdict qw(timed_out);
+use Test::More;
+
+my $c = MtmCluster->new;
+my %dir = map { $_ => $c->data_directory($_) } $c->nodes;
+
+sub rebuild_from { my ($node) = @_; return (qw(node rebuild --yes --allow-online --dir), $dir{1}, '--from', $c->home->uri($node)); }
+
+sub while_stopped
+{
+	my ($node, $code) = @_;
+	$c->stop($node);
+	$code->();
+	$c->start($node);
+	$c->wait_online($node) or timed_out("node $node is not back");
+	return;
+}
+
+sub overwrite
+{
+	my ($path, $offset, $bytes) = @_;
+	open my $file, '+<', $path or die "$path: $!";
+	seek $file, $offset, 0;
+	print $file $bytes;
+	close $file or die $!;
+	return;
+}
+
+for my $node (grep { $c->query($_, 'SHOW data_checksums') eq 'off' } $c->nodes)
+{
+	while_stopped($node, sub { run_as_server(pg_program('pg_checksums'), '-eN', $dir{$node}) });
+}
+$c->query(1, 'CREATE TABLE ledger (id int PRIMARY KEY, v text) WITH (autovacuum_enabled = off); INSERT INTO ledger SELECT i, md5(i::text) FROM generate_series(1, 2000) i');
+
+# --- node 1 has once started with its clock a day ahead ---
+
+my $epoch_file = "$dir{1}/pg_multimaster/epoch";
+while_stopped(1, sub { overwrite($epoch_file, 0, (slurp($epoch_file) =~ /^(\d+)/)[0] + 86400) });
+$c->query(1, "UPDATE ledger SET v = 'a' WHERE id = 1");
+my ($former) = slurp($epoch_file) =~ /^(\d+)/;
+mtm_ok('a rebuild', rebuild_from(2));
+cmp_ok((slurp($epoch_file) =~ /(\d+) \d+\n\z/)[0], '>', $former, 'the new data directory begins above the epochs of the old one');
+is(($c->try(1, "UPDATE ledger SET v = 'b' WHERE id = 1"))[1], '', 'it commits');
+
+# --- node 1 is now a copy of node 2, where a page goes bad ---
+
+my $path = $c->query(2, "SELECT pg_relation_filepath('ledger')");
+for my $damage ([ 'the middle of a page', 4000, 'garbage' ], [ 'a page header', 0, "\xff" x 8 ])
+{
+	my ($name, $offset, $bytes) = @$damage;
+	my $good;
+
+	while_stopped(2, sub { $good = slurp("$dir{2}/$path"); overwrite("$dir{2}/$path", 3 * 8192 + $offset, $bytes); });
+	mtm_is("damage in $name", 2, qr/checksum verification failed for block 3 in file "\Q$path\E".*another node/, rebuild_from(2));
+	isnt(substr(slurp("$dir{1}/$path"), 3 * 8192 + $offset, length $bytes), $bytes, 'it has not been copied');
+	if ($offset == 0)
+	{
+		like(($c->try(2, 'SELECT count(v) FROM ledger'))[1], qr/^XX001/, 'a query finds the damage');
+		poll_until(sub { $c->query(2, 'SELECT sum(checksum_failures) FROM pg_stat_database') > 0 }) or timed_out('it is not counted');
+		mtm_is('from then on the source is refused at once', 6, qr/node 2 has found damaged pages in mydb/, rebuild_from(2));
+	}
+	$c->stop(2);
+	overwrite("$dir{2}/$path", 3 * 8192, substr($good, 3 * 8192, 8192));
+	$c->start(2);
+	$c->wait_online(2, 3) or timed_out('node 2 is not back');
+	mtm_ok('the rebuild goes on with an intact source', rebuild_from($offset == 0 ? 3 : 2));
+	is($c->query(1, 'SELECT count(v) FROM ledger'), 2000, 'and has all rows');
+}
+
+$c->stop(1);
+my $port = ($c->uri(3) =~ /(port=\d+)/)[0];
+ok(poll_until(sub { $c->query(3, 'SELECT to_replace FROM mtm.problems() WHERE node = 1') =~ /$port/ }), 'the status does not suggest the node that has found damage');
+$c->start(1);
+$c->wait_online;
+
+done_testing();
