@@ -7,6 +7,7 @@
  */
 #include "commands.h"
 
+#include "backup/run.h"
 #include "cluster/run.h"
 #include "upgrade/run.h"
 #include "verify/run.h"
@@ -146,6 +147,19 @@ const struct command cluster_commands[] = {
 		.options = {OPT_PENDING, OPT_RESTART_COMMAND, DRAIN_OPTIONS, OPT_DISCONNECT_IDLE, OPT_IGNORE_SESSIONS, OPT_ALLOW_DOWNTIME,
 			OPT_DRY_RUN, OPT_QUIET, OPT_HELP},
 		.run = run_cluster_restart,
+	},
+	{
+		.name = "clone",
+		.summary = "turn a disk snapshot of a node into an independent cluster",
+		.description =
+		"Makes the stopped server in DIR a one-node cluster with a new identity, for\n"
+		"example for staging. It does not contact the original. Archiving is turned\n"
+		"off, and subscriptions are disabled. If the command is interrupted, run it\n"
+		"again.",
+		.example = "mtm cluster clone --dir /srv/node1 --host 10.9.0.1",
+		.options = {OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_LISTEN, OPT_NODES_FROM, OPT_CERT, OPT_KEY, OPT_CA, OPT_PGBIN, OPT_DRY_RUN,
+			OPT_YES, OPT_HELP},
+		.run = run_cluster_clone,
 	},
 	{
 		.name = "uri",

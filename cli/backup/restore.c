@@ -63,33 +63,45 @@ restore_as_owner(void *arg)
 }
 
 enum mtm_exit
+restore_read_options(struct restore *r)
+{
+	const struct invocation *inv = r->inv;
+	int			timeout_s;
+	enum mtm_exit rc = standby_check_options(inv, &r->s, &timeout_s);
+
+	if (rc != MTM_EXIT_OK || (rc = standby_locate(inv, &r->s)) != MTM_EXIT_OK)
+		return rc;
+	r->s.node_host = option_text(inv, OPT_NODE_HOST, NULL);
+	r->s.port = atoi(option_text(inv, OPT_STANDBY_PORT, "0"));
+	r->s.cert = option_given(inv, OPT_CERT) ? path_resolved(inv->option[OPT_CERT]) : NULL;
+	r->s.key = option_given(inv, OPT_KEY) ? path_resolved(inv->option[OPT_KEY]) : NULL;
+	return check_nodes_from(inv) == MTM_EXIT_OK ? MTM_EXIT_OK : MTM_EXIT_USAGE;
+}
+
+enum mtm_exit
+restore_make_directories(const struct restore *r)
+{
+	const char *argv[] = {"install", "-dm700", "-o", text_format("%u", r->s.owner), r->s.dir, r->s.side, NULL};
+	const char *error;
+
+	return process_capture(argv, &error) == 0 ? MTM_EXIT_OK : fail(MTM_EXIT_CONFIG, "could not create the data directory: %s", error);
+}
+
+enum mtm_exit
 run_backup_restore(const struct invocation *inv)
 {
-	struct restore r = {.inv = inv,.s = {.name = "mtm_restored",.node_host = option_text(inv, OPT_NODE_HOST, NULL)}};
-	int			timeout_s;
+	struct restore r = {.inv = inv,.s.name = "mtm_restored",.scratch = option_given(inv, OPT_SCRATCH)};
 	bool		is_new;
-	enum mtm_exit rc = standby_check_options(inv, &r.s, &timeout_s);
+	enum mtm_exit rc = restore_read_options(&r);
 
-	if (rc != MTM_EXIT_OK || (rc = standby_locate(inv, &r.s)) != MTM_EXIT_OK)
+	if (rc != MTM_EXIT_OK)
 		return rc;
-	r.scratch = option_given(inv, OPT_SCRATCH);
 	if (r.scratch == (r.s.node_host != NULL))
 		return fail(MTM_EXIT_USAGE, "specify either --host, the address of the new node, or --scratch");
-	if (check_nodes_from(inv) != MTM_EXIT_OK)
-		return MTM_EXIT_USAGE;
-	r.s.port = atoi(option_text(inv, OPT_STANDBY_PORT, "0"));
-	r.s.cert = option_given(inv, OPT_CERT) ? path_resolved(inv->option[OPT_CERT]) : NULL;
-	r.s.key = option_given(inv, OPT_KEY) ? path_resolved(inv->option[OPT_KEY]) : NULL;
-	/* Only root may be able to create them.  New ones are removed again if they stay empty. */
+	/* New directories are removed again if they stay empty. */
 	is_new = !path_exists(r.s.dir);
-	if (!option_given(inv, OPT_DRY_RUN) && (is_new || directory_is_empty(r.s.dir)))
-	{
-		const char *argv[] = {"install", "-dm700", "-o", text_format("%u", r.s.owner), r.s.dir, r.s.side, NULL};
-		const char *error;
-
-		if (process_capture(argv, &error) != 0)
-			return fail(MTM_EXIT_CONFIG, "could not create the data directory: %s", error);
-	}
+	if (!option_given(inv, OPT_DRY_RUN) && (is_new || directory_is_empty(r.s.dir)) && (rc = restore_make_directories(&r)) != MTM_EXIT_OK)
+		return rc;
 	rc = directory_lock(r.s.dir);
 	if (rc == MTM_EXIT_OK)
 		rc = process_as_user(r.s.owner, restore_as_owner, &r);

@@ -5,6 +5,7 @@
  *
  * The server recovers in isolation: it has only a private socket, and neither archives nor runs
  * jobs or subscriptions.  A scratch server stays that way.  Any other is then adapted to this machine.
+ * "mtm cluster clone" takes the same steps with a disk snapshot, whose record has the key snapshot.
  *
  * The command can be repeated, because it keeps a record in DIR.mtm/restore.  The plan writes the keys time,
  * scratch, cluster, major, source and set, and lsn and target for where recovery stops, the latter by the node's clock.
@@ -30,6 +31,12 @@ struct restore
 	bool		scratch;
 	const char *record;			/* lines of "key = value" */
 };
+
+/* ---- restore.c ---- */
+/* The options that describe the new server */
+extern enum mtm_exit restore_read_options(struct restore *r);
+/* DIR and DIR.mtm, before the change of user: only root may be able to create them */
+extern enum mtm_exit restore_make_directories(const struct restore *r);
 
 /* ---- restore_plan.c ---- */
 /* Chooses the backup, prints the plan and sets r->record */

@@ -18,9 +18,12 @@
 #include "../server/debian.h"
 #include "../server/server_processes.h"
 #include "../server/standard.h"
+#include "../standby/archive.h"
 #include "../status/wal_consumers.h"
 
 #define AUTO_CONF	"postgresql.auto.conf"
+#define ISOLATION_BEGIN "# BEGIN mtm restore\n"
+#define ISOLATION_END	"# END mtm restore\n"
 
 /* With their contents for a backup that lacks them */
 static const char *const files[][2] = {
@@ -59,41 +62,13 @@ static const char fetch_script[] =
 " provide it, or use another machine\"; exit 126; }\n"
 "done\n";
 
-/* Removes settings from a file, and adds text around the rest */
-static bool
-edit_file(const char *path, const char *const *names, const char *before, const char *after)
-{
-	const char *text = file_read(path, false);
-
-	return text != NULL && conf_rewrite(path, text_format("%s%s%s", strstr(text, before) ? "" : before, conf_without(text, names), after));
-}
-
-static bool
-set_setting(const struct restore *r, const char *name, const char *value)
-{
-	const char *names[] = {name, NULL};
-
-	return edit_file(IN_DATA(r, AUTO_CONF), names, "", "") &&
-		edit_file(text_format("%s/postgresql.conf", r->s.conf), names, "", conf_setting(name, value));
-}
-
-/* "" if the configuration is invalid, which the server will explain when it is started */
 static const char *
-get_setting(const struct restore *r, const char *name)
+without_isolation(const char *text)
 {
-	const char *output;
-	const char *argv[] = {text_format("%s/postgres", r->s.pgbin), "-D", r->s.conf, "-C", name, NULL};
+	const char *begin = strstr(text, ISOLATION_BEGIN);
+	const char *end = begin ? strstr(begin, ISOLATION_END) : NULL;
 
-	return process_capture(argv, &output) == 0 ? conf_answer(output) : "";
-}
-
-/* Does the setting name a file that this machine lacks? */
-static bool
-is_missing(const struct restore *r, const char *name)
-{
-	const char *path = get_setting(r, name);
-
-	return access(path[0] == '/' ? path : IN_DATA(r, path), R_OK) != 0;
+	return begin ? text_format("%.*s%s", (int) (begin - text), text, end ? end + strlen(ISOLATION_END) : "") : text;
 }
 
 /* Copies the files that "to" lacks.  The exit code of "cp -n" depends on its version. */
@@ -116,10 +91,10 @@ gather_files(const struct restore *r)
 	struct debian_server d;
 
 	/* The original may depend on included files or a command line that are gone. */
-	if (path_exists(conf) && path_exists(saved) && *get_setting(r, "shared_preload_libraries") == '\0' &&
+	if (path_exists(conf) && path_exists(saved) && *copy_setting(&r->s, "shared_preload_libraries") == '\0' &&
 		!path_move(conf, path_for_backup(conf)))
 		return false;
-	supply_files(!path_exists(saved) && debian_find(r->s.dir, &d) ? d.conf : saved, r->s.dir);
+	supply_files((!path_exists(saved) || NOTED(r, "snapshot")) && debian_find(r->s.dir, &d) ? d.conf : saved, r->s.dir);
 	for (int i = 0; files[i][0] != NULL; i++)
 	{
 		if (path_exists(IN_DATA(r, files[i][0])))
@@ -128,49 +103,60 @@ gather_files(const struct restore *r)
 			return false;
 		warning("the backup has no %s; review the minimal one that replaces it", files[i][0]);
 	}
-	if (!edit_file(conf, obsolete, "", "\n"))
+	if (!copy_edit_file(conf, obsolete, ""))
 		return false;
-	directory = get_setting(r, "data_directory");
+	directory = copy_setting(&r->s, "data_directory");
 	if (*directory == '\0' || strcmp(directory, r->s.dir) == 0)
 		return true;
 	complain(text_format("%s includes a file that sets data_directory", conf), "Remove that include.");
 	return false;
 }
 
+/* How recovery gets its WAL, and where it stops.  NULL: an error was printed. */
+static const char *
+recovery_settings(const struct restore *r)
+{
+	const char *target = NOTED(r, "target") ? NOTED(r, "target") : "";
+
+	/* A snapshot has all its WAL.  The signal file makes the extension give up the node's identity. */
+	if (NOTED(r, "snapshot"))
+		return file_write(IN_DATA(r, "recovery.signal"), "", 0600) ? conf_setting("restore_command", "exit 1") : NULL;
+	if (!file_write(IN_WORK(r, "fetch"),
+					text_format("source='%s' target='%s' pgbin=%s\n%s", NOTED(r, "source"), target, text_shell_word(r->s.pgbin), fetch_script), 0600))
+		return NULL;
+	/* an earlier release may have made the plan */
+	return text_format("restore_command = 'sh ''%s'' %%f %%p'\n%s", IN_WORK(r, "fetch"),
+					   NOTED(r, "lsn") ? text_format("recovery_target_lsn = '%s'\nrecovery_target_inclusive = off\n", NOTED(r, "lsn")) :
+					   conf_setting("recovery_target_time", target));
+}
+
 bool
 restore_isolate(struct restore *r)
 {
-	const char *target = NOTED(r, "target") ? NOTED(r, "target") : "";
-	/* an earlier release may have made the plan */
-	const char *stop = NOTED(r, "lsn") ? text_format("recovery_target_lsn = '%s'\nrecovery_target_inclusive = off\n", NOTED(r, "lsn")) :
-		conf_setting("recovery_target_time", target);
-	const char *script = text_format("source='%s' target='%s' pgbin=%s\n%s", NOTED(r, "source"), target,
-									 text_shell_word(r->s.pgbin), fetch_script);
-	const char *settings = text_format("%1$s%2$s%3$sunix_socket_directories = '\"%4$s\"'\n"
-									   "hba_file = '%4$s/restore/hba'\nrestore_command = 'sh ''%4$s/restore/fetch'' %%f %%p'\n",
-									   isolation, r->scratch ? "shared_buffers = 128MB\nhuge_pages = off\n" : "", stop, r->s.side);
+	const char *auto_conf = IN_DATA(r, AUTO_CONF);
+	const char *settings;
+	const char *text;
 
-	if (r->s.port != 0)
-		settings = text_format("%sport = %d\n", settings, r->s.port);
-	if (!edit_file(IN_DATA(r, AUTO_CONF), obsolete, "", "") || !path_remove(IN_DATA(r, BACKUP_RECORD)) || !gather_files(r))
+	if (!copy_edit_file(auto_conf, obsolete, "") || !path_remove(IN_DATA(r, BACKUP_RECORD)) || !gather_files(r))
 		return false;
-	/* restore_adapt() puts this copy back */
-	if (!path_exists(IN_WORK(r, AUTO_CONF)) && !file_copy(IN_DATA(r, AUTO_CONF), IN_WORK(r, AUTO_CONF), 0600))
+	/* The isolation is a block at the end, so that restore_adapt() keeps what "mtm config set --dir" has changed meanwhile. */
+	if ((text = file_read(auto_conf, false)) == NULL || !conf_rewrite(auto_conf, NOTED(r, "snapshot") ? archive_override(without_isolation(text), NULL) : without_isolation(text)))
 		return false;
-	if (!file_write(IN_WORK(r, "hba"), "local all all trust\n", 0600) || !file_write(IN_WORK(r, "fetch"), script, 0600))
+	if (!file_write(IN_WORK(r, "hba"), "local all all trust\n", 0600) || (settings = recovery_settings(r)) == NULL)
 		return false;
-	return edit_file(IN_DATA(r, AUTO_CONF), obsolete, "", settings);
+	return file_append(auto_conf,
+					   text_format(ISOLATION_BEGIN "%s%s%s%sunix_socket_directories = '\"%s\"'\nhba_file = '%s'\n" ISOLATION_END, isolation, settings,
+								   r->scratch ? "shared_buffers = 128MB\nhuge_pages = off\n" : "",
+								   r->s.port != 0 ? text_format("port = %d\n", r->s.port) : "", r->s.side, IN_WORK(r, "hba")));
 }
 
 static bool
 adapt_tls(const struct restore *r)
 {
-	if (r->s.ca != NULL && is_missing(r, "ssl_ca_file") && !set_setting(r, "ssl_ca_file", r->s.ca))
+	if (r->s.ca != NULL && copy_lacks_file(&r->s, "ssl_ca_file") && !copy_set_setting(&r->s, "ssl_ca_file", r->s.ca))
 		return false;
-	if (r->s.cert != NULL)
-		return set_setting(r, "ssl", "on") && set_setting(r, "ssl_cert_file", r->s.cert) && set_setting(r, "ssl_key_file", r->s.key);
-	if (strcmp(get_setting(r, "ssl"), "on") != 0 || (!is_missing(r, "ssl_cert_file") && !is_missing(r, "ssl_key_file")))
-		return true;
+	if (r->s.cert != NULL || !copy_lacks_certificate(&r->s))
+		return copy_use_certificate(&r->s);
 	complain("the node used TLS, but its certificate or key is not on this machine",
 			 "Specify --cert and --key; \"mtm cert issue\" creates them.");
 	return false;
@@ -219,17 +205,17 @@ adapt_addresses(const struct restore *r)
 	const char *listen = conf_is_one_of(r->s.node_host, portable) ? r->s.node_host : text_format("localhost,%s", r->s.node_host);
 	const char *sockets = text_format("\"%s\"", r->s.side);
 
-	listen = option_text(r->inv, OPT_LISTEN, strcmp(get_setting(r, "listen_addresses"), "*") == 0 ? "*" : listen);
-	if (strstr(get_setting(r, "unix_socket_directories"), "/run/postgresql") != NULL && access("/var/run/postgresql", W_OK) == 0)
+	listen = option_text(r->inv, OPT_LISTEN, strcmp(copy_setting(&r->s, "listen_addresses"), "*") == 0 ? "*" : listen);
+	if (strstr(copy_setting(&r->s, "unix_socket_directories"), "/run/postgresql") != NULL && access("/var/run/postgresql", W_OK) == 0)
 		sockets = "/var/run/postgresql";
-	if (!set_setting(r, "port", text_format("%d", r->s.port)) || !set_setting(r, "listen_addresses", listen) ||
-		!set_setting(r, "unix_socket_directories", sockets))
+	if (!copy_set_setting(&r->s, "port", text_format("%d", r->s.port)) || !copy_set_setting(&r->s, "listen_addresses", listen) ||
+		!copy_set_setting(&r->s, "unix_socket_directories", sockets))
 		return false;
-	if (!conf_is_one_of(get_setting(r, "multimaster.http_listen_address"), portable) &&
-		!set_setting(r, "multimaster.http_listen_address", listen))
+	if (!conf_is_one_of(copy_setting(&r->s, "multimaster.http_listen_address"), portable) &&
+		!copy_set_setting(&r->s, "multimaster.http_listen_address", listen))
 		return false;
-	if (port_error(atoi(get_setting(r, "multimaster.http_port"))) != 0)
-		return set_setting(r, "multimaster.http_port", text_format("%d", standard_http_port(r->s.port)));
+	if (port_error(atoi(copy_setting(&r->s, "multimaster.http_port"))) != 0)
+		return copy_set_setting(&r->s, "multimaster.http_port", text_format("%d", standard_http_port(r->s.port)));
 	return true;
 }
 
@@ -244,24 +230,26 @@ admit_nodes(const struct restore *r)
 	const char *block = text_format("# BEGIN mtm restore\n%s samehost scram-sha-256\n%s# END mtm restore\n", rule,
 									network ? text_format("%s %s scram-sha-256\n", rule, network) : "");
 
-	return edit_file(text_format("%s/pg_hba.conf", r->s.conf), obsolete, block, "");
+	return file_prepend(text_format("%s/pg_hba.conf", r->s.conf), block);
 }
 
 bool
 restore_adapt(struct restore *r)
 {
-	const char *original = IN_WORK(r, AUTO_CONF);
+	/* release 1.8 saved the file before the isolation */
+	const char *saved = IN_WORK(r, AUTO_CONF);
+	const char *text = file_read(path_exists(saved) ? saved : IN_DATA(r, AUTO_CONF), false);
 
-	if (path_exists(original) && (!file_copy(original, IN_DATA(r, AUTO_CONF), 0600) || !path_remove(original)))
+	if (text == NULL || !conf_rewrite(IN_DATA(r, AUTO_CONF), without_isolation(text)) || !path_remove(saved))
 		return false;
 	if (r->s.port == 0)
-		r->s.port = atoi(get_setting(r, "port"));
+		r->s.port = atoi(copy_setting(&r->s, "port"));
 	if (port_error(r->s.port) != 0)
 	{
 		complain(text_format("port %d is in use on this machine", r->s.port), "Stop the server that uses it, or specify --port.");
 		return false;
 	}
-	if (*get_setting(r, "log_directory") == '/' && is_missing(r, "log_directory") && !set_setting(r, "log_directory", "log"))
+	if (*copy_setting(&r->s, "log_directory") == '/' && copy_lacks_file(&r->s, "log_directory") && !copy_set_setting(&r->s, "log_directory", "log"))
 		return false;
-	return adapt_addresses(r) && admit_nodes(r) && adapt_tls(r) && register_server(r);
+	return adapt_addresses(r) && admit_nodes(r) && adapt_tls(r) && copy_fit_memory(&r->s) && register_server(r);
 }

@@ -23,7 +23,7 @@ restore_check_gone(const struct restore *r, const char *cluster, const char *mem
 	struct text_list isolated = {0};
 	char	   *rest = text_copy(members);
 
-	if (r->scratch || option_overrides(r->inv, OPT_BESIDE_CLUSTER))
+	if (r->scratch || NOTED(r, "snapshot") || option_overrides(r->inv, OPT_BESIDE_CLUSTER))
 		return MTM_EXIT_OK;
 	while (rest != NULL)
 	{

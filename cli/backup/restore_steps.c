@@ -73,7 +73,7 @@ static bool
 replay_wal(const struct restore *r)
 {
 	progress("replaying the WAL; the server's log is %s", r->s.log);
-	if (standby_start(&r->s, NULL, LONG_S) != MTM_EXIT_OK)
+	if (!copy_fit_memory(&r->s) || standby_start(&r->s, NULL, LONG_S) != MTM_EXIT_OK)
 		return false;
 	while (strncmp(pid_file_line(r->s.dir, STATUS_LINE), "ready", 5) != 0)
 	{
@@ -218,7 +218,7 @@ update_settings(const struct restore *r, const char *login, struct server *home)
 	if (!settings_need_restart(home))
 		return MTM_EXIT_OK;
 	progress("restarting the server with the settings of that time");
-	if (standby_stop(&r->s, LONG_S) != MTM_EXIT_OK || standby_start(&r->s, NULL, LONG_S) != MTM_EXIT_OK)
+	if (standby_stop(&r->s, LONG_S) != MTM_EXIT_OK || !copy_fit_memory(&r->s) || standby_start(&r->s, NULL, LONG_S) != MTM_EXIT_OK)
 		return MTM_EXIT_CONFIG;
 	return reconnect(r, login, home);
 }
@@ -267,7 +267,8 @@ create_cluster(struct restore *r)
 	PQfinish(home.conn);
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	progress("the cluster is restored and accepts writes; its first backup starts in the background");
+	progress(NOTED(r, "snapshot") ? "the clone is a new cluster, and accepts writes; it does not archive its WAL" :
+			 "the cluster is restored and accepts writes; its first backup starts in the background");
 	return note(r, "done", "yes") && path_remove(IN_WORK(r, "password")) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 

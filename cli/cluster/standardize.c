@@ -281,7 +281,7 @@ standardize(const struct invocation *inv, const struct server *home, int timeout
 {
 	static const char *const columns[] = {"what", "change"};
 	struct plan p = {.home = home,.timeout_ms = timeout_ms,.steps = table_new(2, columns)};
-	enum mtm_exit rc = server_execute(home, "SET default_transaction_read_only = off");
+	enum mtm_exit rc = server_allow_writes(home);
 
 	if (rc == MTM_EXIT_OK)
 		rc = make_plan(inv, &p);

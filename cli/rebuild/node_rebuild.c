@@ -678,17 +678,7 @@ make_node(struct rebuild *r, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = standby_configure(&r->s, p);
 	if (rc == MTM_EXIT_OK)
-		rc = standby_start(&r->s, NULL, r->timeout_s);
-	if (rc == MTM_EXIT_OK)
-		rc = standby_conf_write(&r->s);
-	if (rc == MTM_EXIT_OK)
-	{
-		rc = standby_compare(&r->s, p, r->timeout_s, NULL, &summary);
-		if (rc != MTM_EXIT_OK)
-			return fail(rc, "the copy is running but not replicating: %s. The last lines of %s:\n"
-						"%s", summary, standby_log(&r->s),
-						file_tail(standby_log(&r->s), 5));
-	}
+		rc = copy_start_following(&r->s, p, r->timeout_s, &summary);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	result = primary_add_node(p, conninfo, true);
@@ -814,13 +804,10 @@ static int
 start_as_owner(void *arg)
 {
 	const struct rebuild *r = arg;
-	struct standby s = r->s;
 
 	umask(0077);
 	sandbox_clear_environment();
-	/* the options name the configuration, where that is elsewhere */
-	s.conf = s.dir;
-	return standby_start(&s, keep_start_options(r), START_TIMEOUT_S);
+	return copy_start_as_before(&r->s, r->options, r->archived || r->s.archive_command != NULL, START_TIMEOUT_S);
 }
 
 static int

@@ -53,8 +53,6 @@ extern bool keep_and_clear(const struct rebuild *r, const struct primary *p);
 /* Gives the copy the node's TLS settings, since the source's keys are not copied */
 extern bool keep_for_copy(const struct rebuild *r);
 extern bool keep_restore_settings(struct rebuild *r);
-/* The command line for the rebuilt server */
-extern const char *keep_start_options(const struct rebuild *r);
 /* At the end: hands over saved/, and says what became of archiving */
 extern bool keep_finish(const struct rebuild *r);
 /* From the text of a node file: a member's connection string, or for ID 0 those of all nodes, separated by tabs.  NULL: none */

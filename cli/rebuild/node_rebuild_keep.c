@@ -20,7 +20,6 @@
 #include <unistd.h>
 
 #include "../base/files.h"
-#include "../base/process.h"
 #include "../server/conf_text.h"
 #include "../standby/archive.h"
 #include "../standby/data_directory.h"
@@ -69,14 +68,12 @@ keep_forget(const struct rebuild *r)
 static const char *
 own_setting(const struct rebuild *r, const char *name)
 {
-	const char *argv[] = {
-		"sh", "-c", text_format("exec \"$1/postgres\" -C \"$2\" -D \"$3\" %s", r->options), "sh", r->s.pgbin, name, r->s.dir, NULL
-	};
-	const char *output;
+	const char *error;
+	const char *value = conf_ask(r->s.pgbin, r->s.dir, r->options, name, &error);
 
-	if (process_capture(argv, &output) == 0)
-		return conf_answer(output);
-	fail(MTM_EXIT_CONFIG, "the configuration of node %d is invalid: %s", r->number, output);
+	if (value != NULL)
+		return value;
+	fail(MTM_EXIT_CONFIG, "the configuration of node %d is invalid: %s", r->number, error);
 	hint("The rebuilt node would not start with it. Correct it, or the command line in its postmaster.opts, and retry.");
 	return NULL;
 }
@@ -170,15 +167,10 @@ mirror(const char *from, const char *to)
 	return false;
 }
 
-/* "path" becomes the present postgresql.auto.conf, without the former archive */
 static bool
 write_archiving(const struct rebuild *r, const char *path)
 {
-	const char *text = archive_override(file_read(in(r->s.dir, AUTO_CONF), true), r->s.archive_command);
-	struct stat st;
-
-	return file_write(path, text_format("%s%s", text, r->s.archive_command ? "" : conf_setting(ARCHIVE_WANTED, "on")),
-					  stat(r->s.dir, &st) == 0 ? st.st_mode & 0640 : 0600);
+	return archive_replace(r->s.dir, path, r->s.archive_command);
 }
 
 bool
@@ -297,12 +289,6 @@ keep_restore_settings(struct rebuild *r)
 	return (!r->archived && r->s.archive_command == NULL) || write_archiving(r, in(r->s.dir, AUTO_CONF));
 }
 
-const char *
-keep_start_options(const struct rebuild *r)
-{
-	return r->archived || r->s.archive_command != NULL ? archive_strip_options(r->options) : r->options;
-}
-
 bool
 keep_finish(const struct rebuild *r)
 {
@@ -315,8 +301,6 @@ keep_finish(const struct rebuild *r)
 		warning("WAL archiving is now off on node %d: its new WAL would corrupt the backups in its former archive", r->number);
 		archive_hint();
 	}
-	if (r->options != NULL && strcmp(keep_start_options(r), r->options) != 0)
-		warning("the archive settings were left out of the server's command line; remove them from whatever starts it");
 	if (!path_exists(in(r->kept, "saved")))
 		return true;
 	if (!path_move(in(r->kept, "saved"), target))

@@ -675,8 +675,6 @@ refresh_directory(const char *dir, const struct primary *p, int max_rate_kb)
 	if (unlink(local(&r, CONTROL_FILE)) != 0 && errno != ENOENT)
 		return fail(MTM_EXIT_CONFIG, "could not remove %s: %s", local(&r, CONTROL_FILE), strerror(errno));
 	progress("comparing %s with node %d", dir, p->node_id);
-	if (primary_execute(p, "SET statement_timeout = 0") != MTM_EXIT_OK)
-		return MTM_EXIT_INTERNAL;
 	if (connection_value(p->conn, "SELECT pg_backup_start('mtm node rebuild', true)", 0, CHECKPOINT_MS) == NULL)
 		return fail(MTM_EXIT_INTERNAL, "could not start the backup: %s", PQerrorMessage(p->conn));
 	r.has_checksums = pages_have_checksums(p->conn);

@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 
 #include "../base/files.h"
+#include "../base/process.h"
 #include "../base/text.h"
 
 #define BLOCK_BEGIN "# BEGIN mtm (what \"mtm\" has set for this machine)"
@@ -210,6 +211,14 @@ conf_rewrite(const char *path, const char *text)
 	return file_write(path, text, stat(path, &st) == 0 ? st.st_mode & 0777 : 0600);
 }
 
+bool
+file_prepend(const char *path, const char *lines)
+{
+	const char *text = file_read(path, false);
+
+	return text != NULL && (strstr(text, lines) != NULL || conf_rewrite(path, text_format("%s%s", lines, text)));
+}
+
 const char *
 conf_answer(const char *output)
 {
@@ -219,4 +228,13 @@ conf_answer(const char *output)
 	output = text_format("%.*s", (int) (len > 0 && output[len - 1] == '\n' ? len - 1 : len), output);
 	last = strrchr(output, '\n');
 	return last ? last + 1 : output;
+}
+
+const char *
+conf_ask(const char *pgbin, const char *conf_dir, const char *options, const char *name, const char **error)
+{
+	/* the options are quoted for a shell, as pg_ctl takes them */
+	const char *argv[] = {"sh", "-c", text_format("exec \"$1/postgres\" -C \"$2\" -D \"$3\" %s", options), "sh", pgbin, name, conf_dir, NULL};
+
+	return process_capture(argv, error) == 0 ? conf_answer(*error) : NULL;
 }

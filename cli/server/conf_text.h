@@ -32,7 +32,11 @@ extern const char *conf_without(const char *text, const char *const *names);
 extern const char *conf_with_block(const char *text, const char *lines);
 /* file_write() that leaves the file's mode */
 extern bool conf_rewrite(const char *path, const char *text);
+/* Puts lines at the top of a file, unless it has them */
+extern bool file_prepend(const char *path, const char *lines);
 /* What "postgres -C" has answered: the last line, as warnings may come before it */
 extern const char *conf_answer(const char *output);
+/* The value that the server would start with, given that command line.  NULL: the configuration is invalid, as *error explains. */
+extern const char *conf_ask(const char *pgbin, const char *conf_dir, const char *options, const char *name, const char **error);
 
 #endif							/* CONF_TEXT_H */

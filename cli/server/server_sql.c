@@ -80,13 +80,22 @@ server_name(const struct server *s, const char *text)
 }
 
 enum mtm_exit
+server_allow_writes(const struct server *s)
+{
+	return server_execute(s, "SELECT set_config(name, value, false) FROM (VALUES ('statement_timeout', '0'),"
+						  " ('default_transaction_read_only', 'off')) v (name, value)");
+}
+
+enum mtm_exit
 server_prepare(const struct server *s)
 {
+	if (server_allow_writes(s) != MTM_EXIT_OK)
+		return MTM_EXIT_INTERNAL;
 	return server_execute(s, "SELECT set_config(name, value, false) FROM (VALUES ('log_statement', 'none'),"
 						  " ('log_min_duration_statement', '-1'), ('log_min_duration_sample', '-1'),"
 						  " ('log_transaction_sample_rate', '0'), ('log_min_error_statement', 'panic'),"
 						  " ('log_parameter_max_length', '0'), ('log_parameter_max_length_on_error', '0'),"
-						  " ('statement_timeout', '0'), ('lock_timeout', '0'), ('default_transaction_read_only', 'off')) v (name, value)");
+						  " ('lock_timeout', '0')) v (name, value)");
 }
 
 enum mtm_exit

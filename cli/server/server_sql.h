@@ -31,8 +31,10 @@ extern const char *server_value(const struct server *s, const char *sql);
 extern const char *server_file(const struct server *s, const char *path);
 extern const char *server_literal(const struct server *s, const char *text);
 extern const char *server_name(const struct server *s, const char *text);
+/* For a session that changes things: an administrator may have made the applications read-only, or limited their statements */
+extern enum mtm_exit server_allow_writes(const struct server *s);
 /*
- * What follows in this session is in no log of the server, whatever it logs of statements, and
+ * Likewise.  Also, what follows in this session is in no log of the server, whatever it logs of statements, and
  * what is set for users does not end it.
  */
 extern enum mtm_exit server_prepare(const struct server *s);

@@ -8,6 +8,7 @@
 #include "archive.h"
 
 #include <string.h>
+#include <sys/stat.h>
 
 #include "../base/clock.h"
 #include "../base/files.h"
@@ -70,6 +71,18 @@ archive_override(const char *text, const char *command)
 
 	return text_format("%s%s%s%s", conf_without(text ? text : "", names), conf_setting("archive_mode", command ? "on" : "off"),
 					   conf_setting("archive_command", command ? command : ""), conf_setting("archive_library", ""));
+}
+
+bool
+archive_replace(const char *dir, const char *target, const char *command)
+{
+	const char *path = text_format("%s/postgresql.auto.conf", dir);
+	const char *text = path_exists(path) ? file_read(path, false) : "";
+	struct stat st;
+
+	return text != NULL &&
+		file_write(target, text_format("%s%s", archive_override(text, command), command ? "" : conf_setting(ARCHIVE_WANTED, "on")),
+				   stat(dir, &st) == 0 ? st.st_mode & 0640 : 0600);
 }
 
 /* The node that archives by this command, or 0.  mtm.add_node() checks those that do not answer here. */

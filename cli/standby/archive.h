@@ -32,6 +32,9 @@ extern const char *archive_automatic_command(const struct standby *s);
 /* The text of a postgresql.auto.conf, changed to archive by that command, or not at all if it is NULL */
 extern const char *archive_override(const char *text, const char *command);
 
+/* Writes a node's postgresql.auto.conf to target, changed like that.  Without a command, the status then asks for a new archive. */
+extern bool archive_replace(const char *dir, const char *target, const char *command);
+
 /* Refuses an --archive-command that is a node's */
 extern enum mtm_exit archive_check_command(const struct standby *s, const struct primary *p);
 

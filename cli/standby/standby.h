@@ -255,9 +255,29 @@ extern enum mtm_exit standby_copy(const struct standby *s, const struct primary 
 								  const struct text_list *options);
 /* Empties a directory that only mtm has filled.  What an interruption leaves passes for no data directory and no node. */
 extern bool standby_clear(const struct standby *s);
+
+/* ---- copy_server.c; false: an error was printed ---- */
+/* As its configuration says.  If that is invalid, the first prints an error and returns NULL, and the second returns "". */
+extern const char *standby_setting(const struct standby *s, const char *name);
+extern const char *copy_setting(const struct standby *s, const char *name);
+/* Removes these settings from a configuration file, and appends the lines */
+extern bool copy_edit_file(const char *path, const char *const *names, const char *lines);
+/* In postgresql.conf, and in place of any value in postgresql.auto.conf */
+extern bool copy_set_setting(const struct standby *s, const char *name, const char *value);
+/* Does the setting name a file that this machine lacks?  For a certificate, that keeps the server from starting. */
+extern bool copy_lacks_file(const struct standby *s, const char *name);
+extern bool copy_lacks_certificate(const struct standby *s);
+/* That of --cert and --key, if they were given */
+extern bool copy_use_certificate(const struct standby *s);
+/* Lowers the settings of a stopped server, with a warning, if it would not fit into this machine's memory */
+extern bool copy_fit_memory(const struct standby *s);
 /* Unless it runs.  options: of the server's command line, or NULL */
 extern enum mtm_exit standby_start(const struct standby *s, const char *options, int timeout_s);
 extern enum mtm_exit standby_stop(const struct standby *s, int timeout_s);
+/* With a former standby_command_line(), less its archive settings if those have changed */
+extern enum mtm_exit copy_start_as_before(const struct standby *s, const char *options, bool has_new_archive, int timeout_s);
+/* Starts a new standby, records it in standby.conf, and waits until a row of its source has arrived */
+extern enum mtm_exit copy_start_following(const struct standby *s, const struct primary *p, int timeout_s, const char **summary);
 
 /* ---- standby_files.c; false: an error was printed ---- */
 /* Did mtm make the file of that name in DIR.mtm? */
@@ -289,8 +309,6 @@ extern enum mtm_exit standby_configure(const struct standby *s, const struct pri
  * is good for that, as the one of an earlier copy is
  */
 extern enum mtm_exit standby_renew_configuration(struct standby *s, const struct primary *p);
-/* As its configuration says; NULL: an error was printed */
-extern const char *standby_setting(const struct standby *s, const char *name);
 /*
  * Has the system start it: makes a copy of one of Debian's servers another one of them,
  * else offers a unit for systemd

@@ -26,7 +26,6 @@
 #include <unistd.h>
 
 #include "../base/files.h"
-#include "../base/process.h"
 #include "../base/text.h"
 #include "../server/conf_text.h"
 #include "../server/connection.h"
@@ -159,10 +158,9 @@ primary_settings(const struct standby *s, const struct primary *p)
 static bool
 is_accepted(const struct standby *s)
 {
-	const char *argv[] = {text_format("%s/postgres", s->pgbin), "-D", s->conf, "-C", "data_directory", NULL};
 	const char *output;
 
-	if (process_capture(argv, &output) == 0)
+	if (conf_ask(s->pgbin, s->conf, "", "data_directory", &output) != NULL)
 		return true;
 	progress("the copied postgresql.conf is not valid on this machine: %s", output);
 	return false;
@@ -208,18 +206,6 @@ supply_configuration(const struct standby *s, const struct primary *p)
 
 /* ---- settings that are in none of the primary's files ---- */
 
-/* Uses postgresql.auto.conf only if that would override postgresql.conf */
-static bool
-override_setting(const struct standby *s, const char *name, const char *value)
-{
-	const char *path = text_format("%s/postgresql.auto.conf", s->dir);
-	const char *text = file_read(path, true);
-
-	if (text == NULL || strcasestr(text, name) == NULL)
-		path = text_format("%s/postgresql.conf", s->conf);
-	return file_append(path, text_format("\n%s", conf_setting(name, value)));
-}
-
 static bool
 inherit_command_line(const struct standby *s, const struct primary *p)
 {
@@ -240,7 +226,7 @@ inherit_command_line(const struct standby *s, const struct primary *p)
 			 strcmp(name, "ssl_cert_file") != 0 && strcmp(name, "ssl_key_file") != 0))
 			continue;
 		progress("%s: copied from the primary's command line", name);
-		ok = override_setting(s, name, value);
+		ok = copy_set_setting(s, name, value);
 	}
 	PQclear(result);
 	return ok;
@@ -256,23 +242,21 @@ adapt_http_address(const struct standby *s, const struct primary *p)
 	if (there == NULL || strcmp(here, there) == 0)
 		return true;
 	progress("%s: %s instead of the primary's %s", name, here, there);
-	return override_setting(s, name, here);
+	return copy_set_setting(s, name, here);
 }
 
 /* The port may be in use, as when the source is on the same machine.  A standard cluster then chooses another. */
 static bool
 check_http_port(const struct standby *s, const struct primary *p)
 {
-	const char *argv[] = {text_format("%s/postgres", s->pgbin), "-D", s->conf, "-C", "multimaster.http_port", NULL};
-	const char *output;
 	int			port;
 
-	if (process_capture(argv, &output) != 0 || !text_to_int(conf_answer(output), 1, 65535, &port) || port_error(port) != EADDRINUSE)
+	if (!text_to_int(copy_setting(s, "multimaster.http_port"), 1, 65535, &port) || port_error(port) != EADDRINUSE)
 		return true;
 	if (cluster_is_standard(p->conn) && port_error(standard_http_port(s->port)) == 0)
 	{
 		progress("multimaster.http_port: %d, because port %d is in use on this machine", standard_http_port(s->port), port);
-		return override_setting(s, "multimaster.http_port", text_format("%d", standard_http_port(s->port)));
+		return copy_set_setting(s, "multimaster.http_port", text_format("%d", standard_http_port(s->port)));
 	}
 	warning("port %d, which the new %s needs for its HTTP endpoint, is in use on this machine", port, s->node_host ? "node" : "standby");
 	hint("Set multimaster.http_port to a free port on that server with ALTER SYSTEM, and reload it.");
@@ -303,7 +287,7 @@ raise_capacities(const struct standby *s, const struct primary *p)
 		if (atoi(here) >= atoi(there))
 			continue;
 		progress("%s: raised to the primary's value, %s", *name, there);
-		if (!override_setting(s, *name, there))
+		if (!copy_set_setting(s, *name, there))
 			return false;
 	}
 	return true;
@@ -381,15 +365,6 @@ standby_renew_configuration(struct standby *s, const struct primary *p)
 
 /* ---- who gets in ---- */
 
-/* Puts lines at the top of a file that has them not */
-static bool
-file_prepend(const char *path, const char *lines)
-{
-	const char *text = file_read(path, false);
-
-	return text != NULL && (strstr(text, lines) != NULL || conf_rewrite(path, text_format("%s%s", lines, text)));
-}
-
 /*
  * The primary's rules of access are the standby's, too, and may let the role that
  * mtm logs in as in from elsewhere only.  On our socket the server's user and
@@ -414,20 +389,6 @@ let_us_in(const struct standby *s)
 
 /* ---- settings of its own ---- */
 
-const char *
-standby_setting(const struct standby *s, const char *name)
-{
-	const char *argv[] = {text_format("%s/postgres", s->pgbin), "-D", s->conf, "-C", name, NULL};
-	const char *output;
-
-	if (process_capture(argv, &output) != 0)
-	{
-		fail(MTM_EXIT_CONFIG, "the standby's configuration is invalid: %s", output);
-		return NULL;
-	}
-	return conf_answer(output);
-}
-
 /* Whom it follows: over whatever came with the copy */
 static bool
 write_following(const struct standby *s, const struct primary *p)
@@ -446,14 +407,7 @@ write_following(const struct standby *s, const struct primary *p)
 									s->archive ? text_format("cp %s/%%f \"%%p\"", text_shell_word(s->archive)) : ""),
 					   conf_setting("recovery_target_timeline", "latest"),
 					   conf_setting("synchronous_standby_names", ""));
-	if (s->cert != NULL)
-	{
-		static const char *const pair[] = {"ssl", "ssl_cert_file", "ssl_key_file", NULL};
-
-		text = text_format("%s%s%s%s", conf_without(text, pair), conf_setting("ssl", "on"),
-						   conf_setting("ssl_cert_file", s->cert), conf_setting("ssl_key_file", s->key));
-	}
-	return file_write(path, text, 0600);
+	return file_write(path, text, 0600) && copy_use_certificate(s);
 }
 
 /* Over those in a postgresql.conf that was copied, too */
@@ -479,15 +433,10 @@ reset_recovery(const struct standby *s)
 static bool
 check_certificate(const struct standby *s)
 {
-	const char *ssl = standby_setting(s, "ssl");
-	const char *cert = standby_setting(s, "ssl_cert_file");
-	const char *key = standby_setting(s, "ssl_key_file");
-
-	if (ssl == NULL || cert == NULL || key == NULL)
-		return false;
-	if (strcmp(ssl, "on") != 0 || ((cert[0] != '/' || access(cert, R_OK) == 0) && (key[0] != '/' || access(key, R_OK) == 0)))
+	if (!copy_lacks_certificate(s))
 		return true;
-	warning("ssl is off on this server: it has no %s or %s; use \"mtm cert issue --install\" to install a certificate", cert, key);
+	warning("ssl is off on this server: it has no %s or %s; use \"mtm cert issue --install\" to install a certificate",
+			copy_setting(s, "ssl_cert_file"), copy_setting(s, "ssl_key_file"));
 	return file_append(text_format("%s/postgresql.auto.conf", s->dir), conf_setting("ssl", "off"));
 }
 

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * standby_copy.c
- *		The data directory of a standby: pg_basebackup, start, stop.
+ *		The data directory of a standby: filling it with pg_basebackup, and clearing it.
  *
  *-------------------------------------------------------------------------
  */
@@ -12,7 +12,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "../base/clock.h"
@@ -20,14 +19,10 @@
 #include "../base/process.h"
 #include "../base/text.h"
 #include "../server/connection.h"
-#include "../server/server_processes.h"
-#include "../server/server_start.h"
 
 #define PROGRESS_MS 1000
 #define LOOK_MS 10
 #define MB (1024.0 * 1024.0)
-
-/* ---- copying ---- */
 
 /* One line a second: how far, how fast, how long */
 static void
@@ -144,56 +139,4 @@ standby_clear(const struct standby *s)
 		}
 	}
 	return directory_clear_last(s->dir, standby_label_file(s));
-}
-
-/* ---- start and stop ---- */
-
-enum mtm_exit
-standby_start(const struct standby *s, const char *options, int timeout_s)
-{
-	struct server_start start = {
-		.name = text_format("the server in %s", s->dir),
-		.pgbin = s->pgbin,
-		.data_dir = s->dir,
-		.conf_dir = s->conf,
-		.log = standby_log(s),
-		.options = options,
-		.timeout_s = timeout_s
-	};
-	struct stat st;
-	enum mtm_exit rc;
-
-	/* pg_ctl makes it readable for the group in some set-ups */
-	if (stat(standby_log(s), &st) != 0 && !file_write(standby_log(s), "", 0600))
-		return MTM_EXIT_CONFIG;
-	rc = server_start_begin(&start);
-	if (rc == MTM_EXIT_OK)
-		rc = server_start_wait(&start);
-	if (rc == MTM_EXIT_CONFIG)
-		progress("The last lines of %s:\n%s", standby_log(s), file_tail(standby_log(s), 10));
-	return rc;
-}
-
-enum mtm_exit
-standby_stop(const struct standby *s, int timeout_s)
-{
-	const char *argv[] = {
-		text_format("%s/pg_ctl", s->pgbin), "stop", "-s", "-w", "-t", text_format("%d", timeout_s),
-		"-D", s->dir, "-m", "fast", NULL
-	};
-	const char *output;
-	struct server_state state;
-
-	server_inspect(s->dir, &state);
-	if (state.postmaster == 0)
-		return MTM_EXIT_OK;
-	if (state.contained)
-		return fail(MTM_EXIT_REFUSED, "the server in %s runs in a container: stop it there", s->dir);
-	if (state.paused)
-		server_signal(s->dir, SIGCONT, STANDBY_ANSWER_MS);
-	(void) process_capture(argv, &output);
-	server_inspect(s->dir, &state);
-	if (state.postmaster == 0)
-		return MTM_EXIT_OK;
-	return fail(MTM_EXIT_TIMEOUT, "the server in %s did not stop within %d s: %s", s->dir, timeout_s, output);
 }

@@ -189,17 +189,7 @@ make_running(struct creation *c, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = standby_register(s, p);
 	if (rc == MTM_EXIT_OK)
-		rc = standby_start(s, NULL, c->timeout_s);
-	if (rc == MTM_EXIT_OK)
-		rc = standby_conf_write(s);
-	if (rc == MTM_EXIT_OK)
-	{
-		rc = standby_compare(s, p, c->timeout_s, NULL, &summary);
-		if (rc != MTM_EXIT_OK)
-			fail(rc, "the standby is running but not replicating: %s. The last lines of %s:\n"
-				 "%s", summary,
-				 standby_log(s), file_tail(standby_log(s), 5));
-	}
+		rc = copy_start_following(s, p, c->timeout_s, &summary);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_record(s, p);
 	/* last: from here on commits wait for it */

@@ -17,6 +17,7 @@
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
+#include "../server/server_sql.h"
 
 #define PASSWORD_BYTES 32
 #define SMALLEST_KEEP_MB 64
@@ -78,8 +79,7 @@ make_role(const struct standby *s, const struct primary *p, struct granted *g)
 	if (!file_write(standby_passfile(s), text_format("*:*:*:%s:%s\n", s->name, password), 0600))
 		return MTM_EXIT_CONFIG;
 
-	rc = primary_execute(p, "SELECT set_config('log_statement', 'none', false), set_config('log_min_duration_statement', '-1', false),"
-						 " set_config('log_min_error_statement', 'panic', false)");
+	rc = server_prepare(&(struct server) {p->conn, "the primary"});
 	/* in one transaction: an interrupted command must know the role again by its comment */
 	if (rc == MTM_EXIT_OK)
 	{

@@ -349,8 +349,7 @@ primary_open(const struct invocation *inv, struct standby *s, struct primary *p)
 		p->conninfo = text_format("%s password=%s", s->primary, conninfo_value(PQpass(p->conn)));
 	p->host = text_copy(PQhost(p->conn));
 	p->port = text_copy(PQport(p->conn));
-	/* an administrator may have stopped the applications' writes before a move */
-	rc = primary_execute(p, "SET default_transaction_read_only = off");
+	rc = server_allow_writes(&(struct server) {p->conn, "the primary"});
 	if (rc == MTM_EXIT_OK)
 		rc = read_facts(p);
 	if (rc != MTM_EXIT_OK)

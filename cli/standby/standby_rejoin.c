@@ -225,11 +225,7 @@ copy_anew(struct rejoining *r, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = standby_configure(s, p);
 	if (rc == MTM_EXIT_OK)
-		rc = standby_start(s, NULL, r->timeout_s);
-	if (rc == MTM_EXIT_OK)
-		rc = standby_compare(s, p, r->timeout_s, NULL, &summary);
-	if (summary != NULL && rc != MTM_EXIT_OK)
-		fail(rc, "the standby is running but not replicating: %s", summary);
+		rc = copy_start_following(s, p, r->timeout_s, &summary);
 	if (rc == MTM_EXIT_OK)
 		unlink(replacing_path(s));
 	return rc;

@@ -382,12 +382,10 @@ handle_shutdown_signals(void (*handler) (int))
 static enum mtm_exit
 check_library(const struct node_run *r)
 {
-	const char *argv[] = {text_format("%s/postgres", r->s.pgbin), "-D", r->s.dir, "-C", "shared_preload_libraries", NULL};
-	const char *output;
+	const char *output = standby_setting(&r->s, "shared_preload_libraries");
 
-	if (process_capture(argv, &output) != 0)
-		return fail(MTM_EXIT_CONFIG, "the configuration in %s is invalid: %s", r->s.dir, output);
-	output = conf_answer(output);
+	if (output == NULL)
+		return MTM_EXIT_CONFIG;
 	if (strstr(output, "multimaster") != NULL || strstr(output, "bdr") != NULL)
 		return MTM_EXIT_OK;
 	fail(MTM_EXIT_CONFIG, "shared_preload_libraries is \"%s\", so the server would accept writes without replicating them", output);

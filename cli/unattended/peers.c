@@ -125,7 +125,7 @@ peer_lock(const struct node_run *r, int peer, const char **error)
 		return NULL;
 
 	/* The lock must last for the whole copy, but not for hours after this machine has died. */
-	PQclear(connection_command(conn, "SET idle_session_timeout = 0; SET tcp_keepalives_idle = 10;"
+	PQclear(connection_command(conn, "SET tcp_keepalives_idle = 10;"
 							   " SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 4", PEER_ANSWER_MS));
 	if (connection_value(conn, "SELECT 1 WHERE pg_try_advisory_lock(" JOIN_LOCK ")", 0, PEER_ANSWER_MS) != NULL)
 		return conn;

@@ -97,13 +97,8 @@ static bool
 detach_archive(const struct upgrade *u)
 {
 	const char *command = option_text(u->inv, OPT_ARCHIVE_COMMAND, NULL);
-	const char *file = in_data(u, "postgresql.auto.conf");
-	const char *text = path_exists(file) ? file_read(file, false) : "";
 
-	if (command == NULL && u->fact[FACT_ARCHIVED][0] == '\0')
-		return true;
-	return text != NULL &&
-		conf_rewrite(file, text_format("%s%s", archive_override(text, command), command ? "" : conf_setting(ARCHIVE_WANTED, "on")));
+	return (command == NULL && u->fact[FACT_ARCHIVED][0] == '\0') || archive_replace(u->s.dir, in_data(u, "postgresql.auto.conf"), command);
 }
 
 bool

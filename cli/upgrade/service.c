@@ -16,7 +16,6 @@
 #include "../server/links.h"
 #include "../server/debian.h"
 #include "../server/server_processes.h"
-#include "../standby/archive.h"
 
 #define ASK_MS		500
 #define SETTLE_MS	5000
@@ -125,18 +124,12 @@ static bool
 start_with_pg_ctl(const struct upgrade *u)
 {
 	struct standby s = u->s;
-	const char *options = u->fact[FACT_OPTIONS];
+	const bool	has_new_archive = u->step < STEP_REVERT && (u->fact[FACT_ARCHIVED][0] != '\0' || option_given(u->inv, OPT_ARCHIVE_COMMAND));
 
-	/* the options name the configuration if it is elsewhere */
-	s.conf = s.dir;
 	s.log = u->fact[FACT_LOG];
 	if (u->step >= STEP_REVERT)
 		s.pgbin = u->fact[FACT_OLD_PGBIN];
-	else if (u->fact[FACT_ARCHIVED][0] != '\0' || option_given(u->inv, OPT_ARCHIVE_COMMAND))
-		options = archive_strip_options(options);
-	if (strcmp(options, u->fact[FACT_OPTIONS]) != 0)
-		warning("the archive settings were left out of the server's command line; remove them from whatever starts it");
-	return standby_start(&s, options, SERVER_TIMEOUT_S) == MTM_EXIT_OK;
+	return copy_start_as_before(&s, u->fact[FACT_OPTIONS], has_new_archive, SERVER_TIMEOUT_S) == MTM_EXIT_OK;
 }
 
 static enum mtm_exit

@@ -20,9 +20,9 @@
 /* Defaults meant for applications do not apply.  Our output is UTF-8, but SQL_ASCII cannot be converted. */
 static const char session_settings[] =
 "SELECT set_config(name, value, false) FROM (VALUES"
-" ('statement_timeout', '0'), ('lock_timeout', '0'), ('idle_session_timeout', '0'), ('transaction_timeout', '0'),"
+" ('statement_timeout', '0'), ('lock_timeout', '0'), ('transaction_timeout', '0'),"
 " ('client_connection_check_interval', '1s'), ('client_min_messages', 'notice'), ('DateStyle', 'ISO'),"
-" ('default_transaction_isolation', 'read committed'), ('multimaster.read_consistency', 'local'),"
+" ('multimaster.read_consistency', 'local'),"
 " ('default_transaction_read_only', 'off'), ('idle_in_transaction_session_timeout', '0'), ('exit_on_error', 'off'),"
 " ('temp_file_limit', '-1'), ('quote_all_identifiers', 'off'), ('standard_conforming_strings', 'on'), ('array_nulls', 'on'),"
 " ('zero_damaged_pages', 'off'), ('ignore_checksum_failure', 'off'), ('multimaster.commit_wait', 'origin'),"

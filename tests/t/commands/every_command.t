@@ -355,6 +355,7 @@ $not_here{'cluster standardize'} = !$c->is_standard;
 
 # These need pgBackRest; see long/automatic_backups.t
 $not_here{"backup $_"} = 1 for qw(pgbackrest-push run find restore expire);
+$not_here{'cluster clone'} = 1;	# members/clone.t interrupts it
 
 # See long/standby_move.t and long/standby_registered.t
 $not_here{"standby $_"} = 1 for qw(move register forget);

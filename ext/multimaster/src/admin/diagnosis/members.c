@@ -543,7 +543,7 @@ mtm_diagnose_members(Findings *f)
 	{
 		mtm_problem(f, "duplicate_node", MTM_OUTAGE, f->my_id,
 					"There are two servers with the identity of node %d. This one is not at the node's address, and is turned away.", f->my_id)->remedy =
-			"Stop this server, and disable its service. To move the node here instead, stop the other server and run \"mtm node rebuild\".";
+			"Stop this server. To make it an independent cluster, then run \"mtm cluster clone\"; to move the node here, stop the other server and run \"mtm node rebuild\".";
 		return;
 	}
 	diagnose_duplicates(f);
