@@ -25,7 +25,6 @@
 #include "commands/maintenance/concurrent.h"
 #include "commands/xid/xid.h"
 #include "consensus/worker/consensus.h"
-#include "consensus/worker/duplicate.h"
 #include "commands/ddl/ddl.h"
 #include "capture/bypass/guard.h"
 #include "hooks.h"

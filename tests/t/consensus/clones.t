@@ -53,7 +53,7 @@ for my $node ($c->nodes)
 {
 	poll_until(sub { duplicates($node) eq '1 2 3' });
 	is(duplicates($node), '1 2 3', "node $node knows of all three clones");
-	ok(poll_until(sub { on_clone($node, 'SELECT code, node, severity FROM mtm.problems()') =~ /duplicate_node[|]$node[|]outage/ }), 'its clone knows what it is');
+	ok(poll_until(sub { on_clone($node, 'SELECT code, node, severity FROM mtm.problems()') =~ /second_server[|]$node[|]outage/ }), 'its clone knows what it is');
 	like((psql(clone_uri($node), 'SELECT 1'))[1], qr/another server has the same identity/, '... and tells its clients');
 }
 mtm_is('the status', 4, qr/two servers with the identity of node 2.*at 127[.]0[.]0[.]1/s, 'status', '-d', $c->uri(1));
@@ -81,7 +81,7 @@ start_clone(3);
 poll_until(sub { $c->query(1, 'SELECT receiver_pid FROM mtm.nodes() WHERE id = 3') }) or timed_out('the restarted clone does not connect');
 $c->start(3);
 ok($c->wait_online, 'the node displaces a clone that came first');
-ok(poll_until(sub { on_clone(3, 'SELECT code FROM mtm.problems()') =~ /duplicate_node/ }), '... which is then turned away');
+ok(poll_until(sub { on_clone(3, 'SELECT code FROM mtm.problems()') =~ /second_server/ }), '... which is then turned away');
 
 stop_clone($_) for $c->nodes;
 ok(poll_until(sub { duplicates($_) eq '' }), "node $_ forgets the clones when they stop") for $c->nodes;

@@ -21,7 +21,7 @@
 #include "admin/functions/admin.h"
 #include "admin/major_upgrade/major.h"
 #include "base/peer/peer.h"
-#include "consensus/worker/duplicate.h"
+#include "consensus/worker/consensus.h"
 #include "replication/async_merge/merge.h"
 #include "replication/changes/replay.h"
 #include "replication/commit/commit.h"
@@ -541,7 +541,7 @@ mtm_diagnose_members(Findings *f)
 	}
 	if (my_state != ORDER_NODE_ONLINE && mtm_is_second_server())
 	{
-		mtm_problem(f, "duplicate_node", MTM_OUTAGE, f->my_id,
+		mtm_problem(f, "second_server", MTM_OUTAGE, f->my_id,
 					"There are two servers with the identity of node %d. This one is not at the node's address, and is turned away.", f->my_id)->remedy =
 			"Stop this server. To make it an independent cluster, then run \"mtm cluster clone\"; to move the node here, stop the other server and run \"mtm node rebuild\".";
 		return;

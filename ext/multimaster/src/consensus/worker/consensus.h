@@ -11,6 +11,7 @@
 
 #include "database.h"			/* what it needs of the database */
 #include "disk.h"				/* whether the log can be written */
+#include "duplicate.h"			/* second servers with a member's identity */
 #include "membership.h"			/* asking it to change the members */
 #include "node_state.h"			/* whether this node was left behind */
 #include "progress.h"			/* how fast members apply */
