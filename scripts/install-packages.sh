@@ -37,6 +37,7 @@ find_version()
 	bindir=$("$pg_config" --bindir 2>/dev/null) || bindir=
 	if [[ ${bindir:-${pg_config%/*}} =~ ^/usr/lib/postgresql/([0-9]+)/bin$ ]]; then
 		version=${BASH_REMATCH[1]}
+		[ "$version" -ge 15 ] || fail "$pg_config belongs to PostgreSQL $version, but multimaster needs 15 or later." "Choose another version with PG_CONFIG."
 	elif [ -n "$bindir" ]; then
 		version=
 	elif [ "${pg_config#/usr/bin/}" = pg_config ]; then
@@ -125,7 +126,7 @@ if [ -n "$disruptive" ] && command -v pg_lsclusters >/dev/null; then
 	servers=$(pg_lsclusters --no-header | awk -v packages=" $disruptive " '
 		$4 ~ /^online/ && (packages ~ / lib|-common / || index(packages, " postgresql-" $1 " ")) {
 			print "  " $1 "/" $2 " (port " $3 ")"
-		}')
+		}') || fail "pg_lsclusters has failed, so it is unknown whether apt would restart a running server.  Nothing was installed."
 fi
 if [ -n "$servers" ]; then
 	printf '%s\n' "These Debian packages are missing: ${missing[*]}" \

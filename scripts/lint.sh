@@ -16,7 +16,14 @@ set -uo pipefail
 
 boundary=78ea957a6243afe6f7ce06487aea112c3074e100
 
+caller=$PWD
 cd "$(dirname "$0")/.." || exit 1
+
+git()
+{
+	command git -c core.quotePath=off "$@"
+}
+
 pg_config=${PG_CONFIG:-pg_config}
 
 full='' exemptions=yes list=''
@@ -58,6 +65,13 @@ exempt()
 		NF == 3 && $2 in old { delete old[$2]; old[$3] }
 		END { for (file in old) print file }'
 }
+
+paths=()
+for path in "$@"; do
+	paths+=("$(cd "$caller" && realpath -ms -- "$path")")
+	[ -n "$(existing "${paths[-1]}")" ] || { echo "lint.sh: $path matches no file of the project" >&2; exit 1; }
+done
+set -- "${paths[@]}"
 
 checked=$(existing | grep -vxFf <(exempt))
 files=$(existing "$@" | grep -xFf <(echo "$checked"))

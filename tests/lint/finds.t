@@ -80,6 +80,8 @@ write_file('old.sh', "#!/bin/bash\ntrue\n");
 is(lint('--list-checked', '"*.sh"'), "0 old.sh\ntests/new.sh\n", 'a new file is checked, also after a move or under a former name');
 is(lint('--list-exempt', '"*.sh"'), "0 scripts/cache-dir.sh\nscripts/lint.sh\ntests/old.sh\n",
 	'an old file is exempt, also after it was moved and rewritten');
+like(lint('nothing.c'), qr/^1 .*matches no file/, 'a path that matches nothing is an error');
+is(run('cd tests && ../scripts/lint.sh --list-exempt old.sh'), 'tests/old.sh', 'paths are relative to the current directory');
 is(run('{ scripts/lint.sh --list-checked; scripts/lint.sh --list-exempt; } | sort'),
 	run('git ls-files --cached --others | sort'), 'each file is in exactly one list');
 my $said = lint();

@@ -16,7 +16,8 @@ from runner.plan import Job
 TOP = TESTS.parent
 MEMORY_NEEDED = 8 << 30
 # Runs under provide.sh, which keeps the build for us until our end of the pipe closes.
-HOLD = "import json, os, sys; print(json.dumps([os.getcwd(), dict(os.environ)]), flush=True); sys.stdin.read()"
+HOLD = ("import json, os, signal, sys; signal.signal(signal.SIGINT, signal.SIG_IGN); "
+        "print(json.dumps([os.getcwd(), dict(os.environ)]), flush=True); sys.stdin.read()")
 
 
 @dataclass(frozen=True)

@@ -22,6 +22,7 @@ from runner.plan import Job
 
 # Fixed, so that a failure points at a change.  Only the soak takes fresh seeds.
 DEFAULT_SEED = 1
+INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -40,7 +41,15 @@ def parse_arguments() -> argparse.Namespace:
     options.arguments = words[end + 1:] if "--" in words else None
     if not options.names and not options.tiers:
         parser.error("name a run, such as \"check\", or a test")
+    if options.jobs < 1:
+        parser.error("--jobs must be at least 1")
     return options
+
+
+def below_tests(name: str) -> str:
+    """The path as the manifest has it.  It can be given that way too."""
+    path = Path(name).resolve()
+    return str(path.relative_to(manifest.TESTS)) if path.exists() and path.is_relative_to(manifest.TESTS) else os.path.normpath(name)
 
 
 def find_jobs(options: argparse.Namespace, passes: list[list[str]], entries: list[manifest.Entry], seed: int) -> list[Job]:
@@ -72,13 +81,15 @@ class Record:
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.file = directory / "results"
-        directory.parent.mkdir(parents=True, exist_ok=True)
-        self.lock = open(directory.with_suffix(".lock"), "w")
 
     def lines(self) -> list[dict]:
-        return [json.loads(line) for line in self.file.read_text().splitlines()] if self.file.exists() else []
+        """A line can be incomplete after a crash of the machine."""
+        text = self.file.read_text() if self.file.exists() else ""
+        return [json.loads(line[line.rindex('{"test"'):]) for line in text.splitlines() if line.endswith("}")]
 
     def take(self, keep: bool) -> None:
+        self.directory.parent.mkdir(parents=True, exist_ok=True)
+        self.lock = open(self.directory.with_suffix(".lock"), "w")
         try:
             fcntl.flock(self.lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -125,7 +136,7 @@ def summarize(results: list[Result], left_out: int, seconds: float, seed: int) -
         print(f"\n{result.job.name}:\n{excerpt(result.log)}\n")
     for result in failed:
         print(f"FAILED {result.job.name}: {result.reason}; see {result.log}")
-    print(f"{len(results)} tests in {seconds / 60:.1f} minutes with seed {seed}" + (f", {left_out} not run" if left_out else ""))
+    print(f"{len(results)} tests in {seconds / 60:.1f} minutes with seed {seed}" + (f", {left_out} not run this time" if left_out else ""))
     not_run = len(skipped) + left_out
     print(f"{sum(result.passed for result in results)} passed, {len(failed)} failed" + (f", {not_run} skipped" if not_run else ""))
     return len(failed)
@@ -156,19 +167,26 @@ def execute(jobs: list[Job], options: argparse.Namespace, record: Record, seed: 
     return list(results.values())
 
 
+def interrupt_once(*_: object) -> None:
+    """A further interrupt would end the cleanup, and leave servers behind."""
+    for number in INTERRUPTS:
+        signal.signal(number, lambda *_: None)
+    raise KeyboardInterrupt
+
+
 def main() -> int:
     started = time.monotonic()
     options = parse_arguments()
     runs, entries = manifest.read()
-    if missing := manifest.unlisted(entries):
+    if missing := manifest.unlisted(entries, [path for line in runs.pop("helpers", []) for path in line]):
         raise SystemExit("\n".join(f"tests/{file} is missing from tests/manifest" for file in missing))
     named = [name for name in options.names if name in runs]
-    options.names = [os.path.normpath(name).removeprefix("tests/") for name in options.names if name not in runs]
+    options.names = [below_tests(name) for name in options.names if name not in runs]
     passes = [words for name in named for words in runs[name]]
-    record = Record(builds.TOP / "build/tests" / ("+".join(named) or "selected"))
+    record = Record(builds.TOP / "build/tests" / ("+".join(named) if named and not options.names else "selected"))
 
     # The soak goes on with the round that it has begun, past failures too.  Each round has a fresh seed.
-    soak = named == ["soak"]
+    soak = named == ["soak"] and not options.names
     earlier = record.lines() if options.resume or soak else []
     seed = next(seed for seed in (options.seed, earlier[-1]["seed"] if earlier else None, DEFAULT_SEED) if seed is not None)
     done = {line["test"] for line in earlier if line["seed"] == seed and (soak or line["verdict"] == "passed")}
@@ -184,8 +202,8 @@ def main() -> int:
         print(f"{len(jobs)} tests, which usually take {sum(job.seconds for job in jobs) / 60:.0f} minutes one after the other")
         return 0
 
-    for number in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
+    for number in INTERRUPTS:
+        signal.signal(number, interrupt_once)
     record.take(keep=bool(earlier))
     try:
         results = execute(jobs, options, record, seed)

@@ -6,6 +6,7 @@ import os
 import re
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -31,18 +32,22 @@ class Result:
 
 
 def judge(job: Job, code: int, output: str) -> tuple[str, int, str]:
-    """Returns the verdict, the number of passed assertions, and the reason.  A program without TAP counts as one."""
+    """Returns the verdict, the number of passed assertions, and the reason.  Other output than TAP counts as one."""
     passed = len(re.findall(r"^ok\b", output, re.M))
     failed = len(re.findall(r"^not ok\b(?!.*# TODO)", output, re.M))
     plans = [int(count) for count in re.findall(r"^1\.\.(\d+)", output, re.M)]
     if failed or code != 0:
         return "failed", passed, f"{failed} assertions failed" if failed else f"exit code {code}"
-    if skip := re.search(r"^1\.\.0 # SKIP *(.*)", output, re.M | re.I):
+    if re.search(r"^Bail out!", output, re.M):
+        return "failed", passed, "it has bailed out"
+    if (skip := re.search(r"^1\.\.0 # SKIP *(.*)", output, re.M | re.I)) and plans == [0] and not passed:
         return "skipped", 0, skip[1]
-    if job.entry.file.endswith(".t") and not passed:
+    if not passed and (plans or job.entry.file.endswith(".t") or not output.strip()):
         return "failed", 0, "no assertion ran"
     if (plans or job.entry.file.endswith(".t")) and sum(plans) != len(re.findall(r"^(?:not )?ok\b", output, re.M)):
         return "failed", passed, "it did not run the planned assertions"
+    if passed and len(skips := re.findall(r"^ok\b.*# SKIP *(.*)", output, re.M | re.I)) == passed:
+        return "skipped", 0, skips[0]
     return "passed", passed or 1, ""
 
 
@@ -87,9 +92,12 @@ class Running:
             self.process = subprocess.Popen(command_of(job, directory, seed), cwd=directory, env=environment,
                                             stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True)
 
-    def end(self) -> None:
-        with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
+    def ask_to_end(self) -> None:
+        with contextlib.suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGTERM)
+
+    def await_end(self) -> None:
+        with contextlib.suppress(subprocess.TimeoutExpired):
             self.process.wait(GRACE_SECONDS)
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
@@ -98,7 +106,9 @@ class Running:
     def show_output(self) -> None:
         with open(self.log, "rb") as log:
             log.seek(self.shown)
-            print(log.read().decode(errors="replace"), end="", flush=True)
+            sys.stdout.flush()
+            sys.stdout.buffer.write(log.read())
+            sys.stdout.buffer.flush()
             self.shown = log.tell()
 
     def result(self) -> Result | None:
@@ -107,7 +117,8 @@ class Running:
         if (code := self.process.poll()) is None:
             if seconds < self.limit + GRACE_SECONDS:
                 return None
-            self.end()
+            self.ask_to_end()
+            self.await_end()
             return Result(self.job, "failed", seconds, 0, f"it was ended after {seconds:.0f} s", self.log)
         verdict, passed, reason = judge(self.job, code, self.log.read_text(errors="replace"))
         # Only the test can tell a timeout from a lost commit; see t/MtmVerdict.pm.
@@ -123,6 +134,15 @@ def may_start(job: Job, beside: list[Job], slots: int) -> bool:
     return not any("alone" in job.entry.needs + other.entry.needs or job.entry.file == other.entry.file or
                    ("serial" in job.entry.needs and "serial" in other.entry.needs and job.entry.suite == other.entry.suite)
                    for other in beside)
+
+
+def end_all(running: list[Running]) -> None:
+    for test in running:
+        test.ask_to_end()
+    with contextlib.suppress(OSError):
+        print(f"\nWaiting for {len(running)} tests to remove their servers", flush=True)
+    for test in running:
+        test.await_end()
 
 
 def run_all(jobs: list[Job], start: Callable[[Job], Running], report: Callable[[Result], None], slots: int, deadline: float,
@@ -150,5 +170,5 @@ def run_all(jobs: list[Job], start: Callable[[Job], Running], report: Callable[[
                     running.remove(test)
                     report(result)
     finally:
-        for test in running:
-            test.end()
+        if running:
+            end_all(running)

@@ -1,5 +1,7 @@
 """Reads tests/manifest, whose header describes the format, and checks that it lists every test."""
 
+import dataclasses
+import os
 import re
 import shlex
 from dataclasses import dataclass
@@ -9,7 +11,8 @@ TESTS = Path(__file__).resolve().parent.parent
 MANIFEST = TESTS / "manifest"
 TIERS = ("check", "full", "release", "soak")
 NEEDS = re.compile(r"cpu|idle|installed|root|alone|serial|upgrade-to-\d+|apt:\w+")
-TEST_FILE = re.compile(r".*\.t|unit/test_\w+\.c|fuzz/fuzz_\w+\.c|sim/sim_[a-z]+\.c|\w+/(main\.py|selftest\.py|run\.\w+)")
+TEST_FILE = re.compile(r".*\.t|unit/test_\w+\.c|fuzz/fuzz_\w+\.c|sim/sim_[a-z0-9]+\.c|\w+/\w+\.pl")
+SCRIPT = re.compile(r".*\.(py|sh)")
 
 
 @dataclass(frozen=True)
@@ -37,9 +40,11 @@ class Entry:
 
 
 def parse_entry(number: int, words: list[str]) -> Entry:
+    if len(words) < 4:
+        raise ValueError("a test needs a tier, a duration, its needs and a file")
     tier, seconds, needs, *command = words
     variables = []
-    while re.match(r"[A-Z_]+=", command[0]):
+    while len(command) > 1 and re.match(r"[A-Z_]+=", command[0]):
         variables.append(command.pop(0))
     entry = Entry(number, tier, None if seconds == "?" else int(seconds), () if needs == "-" else tuple(needs.split(",")),
                   tuple(variables), command[0], tuple(command[1:]))
@@ -64,21 +69,25 @@ def read() -> tuple[dict[str, list[list[str]]], list[Entry]]:
                 runs.setdefault(words[0][:-1], []).append(words[1:])
             elif words:
                 entries.append(parse_entry(number, words))
-        except (ValueError, IndexError) as error:
+        except ValueError as error:
             raise SystemExit(f"tests/manifest, line {number}: {error}") from None
     return runs, entries
 
 
-def unlisted(entries: list[Entry]) -> list[str]:
-    """The test files that would never run."""
-    files = {str(path.relative_to(TESTS)) for path in TESTS.glob("*/**/*") if path.is_file()}
-    return sorted({file for file in files if TEST_FILE.fullmatch(file)} - {entry.file for entry in entries})
+def unlisted(entries: list[Entry], helpers: list[str]) -> list[str]:
+    """The files that look like tests and would never run.  "helpers" are files and directories that are not tests."""
+    files = {str(path.relative_to(TESTS)) for path in TESTS.glob("**/*") if path.is_file()} - {entry.file for entry in entries}
+    return sorted(file for file in files
+                  if (TEST_FILE.fullmatch(file) or (SCRIPT.fullmatch(file) and os.access(TESTS / file, os.X_OK))) and
+                  "log" not in Path(file).parts and not any(map(Path(file).is_relative_to, [*helpers, "versions"])))
 
 
 def record(durations: dict[Entry, float]) -> None:
-    """Rewrites the usual durations of these entries."""
+    """Rewrites the usual durations of these entries.  The manifest may have been edited since they were read."""
+    measured = {dataclasses.replace(entry, line=0, seconds=None): seconds for entry, seconds in durations.items()}
     lines = MANIFEST.read_text().splitlines(keepends=True)
-    for entry, seconds in durations.items():
-        rest = lines[entry.line - 1].split(None, 2)[2]
-        lines[entry.line - 1] = f"{entry.tier:<8}{max(1, round(seconds)):>5}  {rest}"
+    for entry in read()[1]:
+        if (seconds := measured.get(dataclasses.replace(entry, line=0, seconds=None))) is not None:
+            rest = lines[entry.line - 1].split(None, 2)[2]
+            lines[entry.line - 1] = f"{entry.tier:<8}{max(1, round(seconds)):>5}  {rest}"
     MANIFEST.write_text("".join(lines))

@@ -70,7 +70,11 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 @functools.cache
 def installed_version() -> int:
-    text = subprocess.check_output([os.environ.get("PG_CONFIG", "pg_config"), "--version"], text=True)
+    pg_config = os.environ.get("PG_CONFIG") or "pg_config"
+    try:
+        text = subprocess.check_output([pg_config, "--version"], text=True)
+    except (OSError, subprocess.CalledProcessError) as error:
+        raise SystemExit(f"could not run {pg_config}; install PostgreSQL, or name its pg_config in PG_CONFIG: {error}") from None
     return int(text.split()[1].split(".")[0].split("beta")[0])
 
 

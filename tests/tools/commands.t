@@ -62,10 +62,14 @@ is(($tree->run('cat packages'))[1], "test jobs\n", 'the needed packages are inst
 is(run('tests/run t'), '0 a b d', 'a directory gives the first tier of each file');
 is(run('tests/run full tests/t/b.t --cluster relaxed'), '0 b99relaxed', 'a part of a run, with a further option');
 is(run('tests/run t/a.t -- x'), '0 ax', 'other arguments');
+is(run('cd tests/t && ../run b.t'), '0 b', 'a path from the current directory');
 like(run('tests/run t/nothing.t') . $output, qr/^1 .*no run or test named/, 'an unknown name is an error');
 
 $tree->write_script('tests/t/deep/new.t', 'true');
 like(run('tests/run check') . $output, qr{^1 tests/t/deep/new\.t is missing from tests/manifest}, 'a file that is not listed fails the run');
+$tree->write_script("tests/t/deep/$_", 'true') for qw(sweep.sh fetch.sh);
+like(run('rm tests/t/deep/new.t; echo helpers: t/deep/fetch.sh >>tests/manifest; tests/run check') . $output,
+	qr{^1 tests/t/deep/sweep\.sh is missing from tests/manifest\n\z}, 'so does a script that is not named as a helper');
 like(run('rm -r tests/t/deep tests/t/b.t; tests/run check') . $output, qr{^1 .*line 7: tests/t/b\.t does not exist},
 	'and so does a listed file that is gone');
 
@@ -83,11 +87,24 @@ like(run('.ci/run') . $output, qr/^1 .*\n1 passed, 1 failed, 1 skipped\n\z/s, 'a
 # --- verdicts ---
 
 my %wrong = (silent => 'true', no_plan => 'echo ok', short => 'echo 1..2; echo ok', exit_code => 'echo ok; echo 1..1; exit 3',
-	not_ok => 'echo not ok; echo 1..1', killed => 'echo ok; echo 1..1; kill -KILL $$');
+	not_ok => 'echo not ok; echo 1..1', killed => 'echo ok; echo 1..1; kill -KILL $$', empty => 'echo 1..0',
+	bails_out => 'echo 1..1; echo ok; echo "Bail out!"', child_skips => 'echo 1..3; echo ok; echo "1..0 # SKIP child"');
 new_tree(join '', map { "check 1 - t/$_.t\n" } keys %wrong);
 $tree->write_script("tests/t/$_.t", $wrong{$_}) for keys %wrong;
 run('tests/run t');
 is_deeply([ $code, sort $output =~ /^FAILED t\/(\w+)/mg ], [ 1, sort keys %wrong ], 'only a complete and clean TAP output passes');
+
+new_tree("check 1 - t/a.t\ncheck 1 - t/run.sh\n");
+$tree->write_script('tests/t/a.t', 'echo "ok 1 # skip no tool"; echo 1..1');
+$tree->write_script('tests/t/run.sh', 'true');
+like(run('tests/run t') . $output, qr/^skipped t\/a\.t: no tool.*^FAILED t\/run\.sh/ms, 'neither do only skipped assertions, or a silent program');
+
+# --- interrupts ---
+
+new_tree("check 2 - t/a.t\ncheck 1 - t/b.t\n");
+$tree->write_script("tests/t/$_.t", "trap 'kill \$PPID; sleep 0.5; echo $_ >>../../ran; exit 1' TERM; touch ../../$_.runs; "
+	  . 'until [ -e ../../a.runs -a -e ../../b.runs ]; do sleep 0.1; done; kill $PPID; sleep 600 & wait') for qw(a b);
+is(run('tests/run t --jobs 2'), '130 a b', 'every test cleans up, however often the run is interrupted');
 
 # --- order ---
 
@@ -107,6 +124,10 @@ is("$code " . order(), '0 +a-a+b-b', 'an idle test leaves its place to others');
 run('tests/run t/b.t --record --jobs 1 && sed -i "s/^check  *1  serial/check ? serial/" tests/manifest && PAUSE=2 tests/run t/b.t --record');
 like(($tree->run('cat tests/manifest'))[1], qr/\Acheck 2 serial t\/a\.t\ncheck +(?!1 )\d+  serial t\/b\.t\n/, '--record writes the duration');
 
+$tree->write_script('tests/t/b.t', 'sed -i "1i # edited meanwhile" ../manifest; echo ok; echo 1..1');
+run('tests/run t/b.t --record');
+like(($tree->run('cat tests/manifest'))[1], qr/\A# edited meanwhile\ncheck 2 serial t\/a\.t\ncheck +\d+  serial t\/b\.t\n/, '... also after an edit');
+
 # --- samples, --continue and the soak ---
 
 new_tree(join '', "soak: --tiers soak\n", map { "soak 10 - t/$_.t -\$SEED\n" } 'a' .. 'h');
@@ -120,6 +141,7 @@ is(run('tests/run t --continue'), '1 c-1', '--continue repeats only what has not
 $tree->write_script('tests/t/d.t', 'echo d$1 >>../../ran; [ -e ../../go ] || { kill $PPID; sleep 600; }; echo ok; echo 1..1');
 my ($seed) = run('tests/run soak --jobs 1') =~ /^130 a-(\d+) b-\1 c-\1 d-\1$/;
 ok($seed, 'the soak is interrupted') or diag($output);
+is(run('tests/run soak t/a.t --seed 7; printf \'{"test": "t/\' >>build/tests/soak/results'), '0 a-7', 'one of its tests is repeated');
 is(run('touch go; tests/run soak'), join(' ', 0, map { "$_-$seed" } 'd' .. 'h'), 'it continues there, with the same seed');
 like(run('tests/run soak'), qr/^1 a-(?!$seed )(\d+)(?: \w-\1){7}$/, 'and then begins a round with a fresh one');
 like(run('tests/run soak --minutes 0') . $output, qr/^0 .*8 not run/s, 'no test starts after the given time');
