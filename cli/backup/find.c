@@ -422,6 +422,13 @@ went_on(struct search *s, const struct candidate *c, const struct stanza *other)
 		archive_times(other, &s->incomplete).last > archive_times(c->stanza, &s->incomplete).last;
 }
 
+/* A node that is behind applies many transactions in one commit, which has the time of the last.  Others may precede the target. */
+static bool
+stops_in_backlog(const struct candidate *c)
+{
+	return c->stop.position > c->position + 1 && c->stop.local_us - c->stop.time_us > SKEW_US;
+}
+
 /* The state of the best stanza of a cluster; its label is NULL if there is none */
 static struct candidate
 search_cluster(struct search *s, const char *cluster)
@@ -433,7 +440,7 @@ search_cluster(struct search *s, const char *cluster)
 	struct candidate **end = &all;
 	uint64_t	too_late = UINT64_MAX;	/* the first position that is known to be after the target */
 	uint64_t	highest = 0;
-	bool		witnessed = false;	/* some node was running throughout */
+	bool		witnessed = false;	/* some node was running throughout, and keeping up */
 	int			members = 1;
 
 	for (const struct stanza *stanza = s->stanzas; stanza != NULL; stanza = stanza->next)
@@ -459,7 +466,7 @@ search_cluster(struct search *s, const char *cluster)
 		if (c->label == NULL)
 			continue;
 		examined |= UINT64_C(1) << (c->stanza->node % 64);
-		witnessed |= c->reaches && !c->restarted;
+		witnessed |= c->reaches && !c->restarted && !stops_in_backlog(c);
 		if (is_better(c, &best))
 			best = *c;
 	}
@@ -472,7 +479,7 @@ search_cluster(struct search *s, const char *cluster)
 	best.older |= !best.unplaced && best.position < highest;
 	if (best.reaches && !witnessed && (examined != known || __builtin_popcountll(examined) < members))
 	{
-		warning("node %u may have been down at that time, and not all other nodes have an earlier backup", best.stanza->node);
+		warning("node %u may have been down or behind at that time, and not all other nodes have an earlier backup", best.stanza->node);
 		best.uncertain = true;
 	}
 	for (const struct stanza *other = s->stanzas; other != NULL; other = other->next)

@@ -155,7 +155,8 @@ mtm_is('a time before all backups', 2, qr/no backup/, @find, '2001-01-01 00:00:0
 mtm_is('a time after the archive', 4, qr/$stanzas[-1] has no transaction after/, @find, '2999-01-01T00:00:00Z');
 restores($outage, 'the time when node 1 was down');
 
-# Gaps, as archive-push-queue-max leaves them.  Only the first node 2 and node 3 have the rows of the outage.
+# Gaps, as archive-push-queue-max leaves them.  Node 1 has applied the rows of the outage later, so its stanza is removed.
+shell('rm -r repo/archive/*-node1-* repo/backup/*-node1-*');
 sub lose_segment
 {
 	my ($stanza) = @_;

@@ -179,7 +179,8 @@ shell("cp -a repo1 young; pgbackrest --repo1-path=$top/blank --stanza=$successor
 	mtm_is('its ancestor is not taken for the latest state', 6, qr/may have gone on in stanza $successor.*--allow-incomplete/s,
 		restore('latest', 'scratch', '--scratch', '--dry-run'));
 	mtm_is('nor by "find"', 4, qr/may have gone on in stanza $successor/, qw(backup find latest));
-	mtm_is('a time before its first WAL file is not in doubt', 0, qr/stanza $old/, restore($between, 'scratch', '--scratch', '--dry-run'));
+	mtm_is('a time before its first WAL file only lacks the end of the old archive', 6, qr/\A(?!.*gone on).*stanza $old has no transaction after/s,
+		restore($between, 'scratch', '--scratch', '--dry-run'));
 }
 
 full_backup('new');

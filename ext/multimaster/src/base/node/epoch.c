@@ -64,8 +64,8 @@ write_starts(int first)
 }
 
 /*
- * A rebuilt node has no file, but must continue past the epochs of its former data directory.  So it
- * begins above highest_seen.  Sources before release 1.9 do not record that, and therefore an
+ * The leader ignores an epoch that it has seen.  A rebuilt node has no file, and a file can be lost or old, so
+ * the epoch is also above highest_seen.  Sources before release 1.9 do not record that, and therefore an
  * epoch is also at least the number of seconds since 2020.
  */
 uint32
@@ -75,7 +75,7 @@ mtm_next_epoch(uint32 highest_seen)
 	Start	   *current = &starts[0];
 
 	read_earlier_starts();
-	current->epoch = n_starts > 1 ? starts[1].epoch + 1 : highest_seen + 1;
+	current->epoch = Max(n_starts > 1 ? starts[1].epoch : 0, highest_seen) + 1;
 	if (seconds > current->epoch && seconds < PG_INT32_MAX)
 		current->epoch = (uint32) seconds;
 	if (!pg_strong_random(&current->nonce, sizeof(current->nonce)))

@@ -15,9 +15,9 @@
  * worker wait for the disk during a failover: an outdated anchor is still a
  * committed entry, and a missing one only skips the check.
  *
- * The file also has the highest epoch with which any member has started.  A new
- * or rebuilt node gets the file with its database, and begins above that epoch.
- * Its own clock might be behind the one that its predecessor once had.
+ * The file also has the highest epoch with which any member has started.  A node
+ * starts above that epoch.  A rebuilt one gets the file with its database, and its
+ * own clock might be behind the one that its predecessor once had.
  *
  *-------------------------------------------------------------------------
  */
