@@ -102,10 +102,10 @@ my @lines = ('host all first all reject', 'host all second 192.0.2.0/24 radius r
 ends('a byte-order mark, and carriage returns alone', 0, qr/\A[+] $lines[0]\n[+] host all second .* radiussecrets[.]{3}\n[+] $lines[2]\nnode 1/,
 	set("\xef\xbb\xbf" . join '', map { "$_\r" } '# rules', @lines));
 is($c->query(3, "SELECT count(*) FROM pg_hba_file_rules WHERE user_name <@ '{first,second,third}'"), 3, 'the server has three rules');
-$c->home->query(1, "INSERT INTO mtm.standby_state VALUES ('test', 'hidden'); ANALYZE mtm.standby_state");
+ok(poll_until(sub { $c->home->query(1, 'TABLE mtm.standby_state') =~ /68696464656e/ }), 'they are recorded for backups, in hexadecimal');
+$c->home->query(1, 'ANALYZE mtm.standby_state');
 unlike($c->home->query(1, "SET ROLE pg_read_all_data; TABLE mtm.standby_state; SELECT * FROM pg_stats WHERE schemaname = 'mtm'"), qr/hidden|68696464656e/,
-	'pg_read_all_data cannot read what a standby is told');
-$c->home->query(1, "DELETE FROM mtm.standby_state WHERE name = 'test'");
+	'... where pg_read_all_data cannot read them');
 put("$dir/rules", "$lines[0]\nhost all fourth all reject\n$lines[2]\n");
 ends('a dry run shows the difference', 0, qr/\A- host all second .*\n[+] host all fourth all reject\n\z/, hba('set', "$dir/rules", '--dry-run'));
 unlike(file(1), qr/fourth/, '... and changes nothing');

@@ -36,7 +36,7 @@ $c->query(1, "CREATE TABLE events (n int); CREATE TABLE counters (id int PRIMARY
 $c->query(1, "SELECT pg_create_logical_replication_slot('audit', 'test_decoding')");
 $c->sync;
 write_rows(500, -1);
-my $mark = $c->query(3, 'SELECT pg_current_wal_lsn()');
+my $mark = $c->query(3, 'SET multimaster.cluster_positions = off; SELECT pg_current_wal_lsn()');
 my $consumer = MtmConsumer->new($c, 2);
 $consumer->start('audit');
 $consumer->read_through(-1);
