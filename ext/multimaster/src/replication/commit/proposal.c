@@ -232,6 +232,9 @@ wait_for_verdict(void)
 			mtm_wait(1000, MTM_WAIT_COMMIT,.index = mtm_my_slot()->index - 1,.hold_cancel = true);
 		else
 			mtm_wait(1000, MTM_WAIT_COMMIT,.node = mtm_shared->leader,.hold_cancel = true);
+		/* after mtm.node_forget() there is no worker to give a verdict */
+		if (mtm_my_id() == 0)
+			mtm_txn_stopped();
 		/* a schema change ahead in the log may need a table that was only read */
 		mtm_doom_in_commit(mtm_writeset_touches);
 	}
