@@ -301,6 +301,8 @@ keep_finish(const struct rebuild *r)
 		warning("WAL archiving is now off on node %d: its new WAL would corrupt the backups in its former archive", r->number);
 		archive_hint();
 	}
+	if (r->archived || r->s.archive_command != NULL)
+		archive_warn_of_options(r->options);
 	if (!path_exists(in(r->kept, "saved")))
 		return true;
 	if (!path_move(in(r->kept, "saved"), target))

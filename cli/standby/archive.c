@@ -264,3 +264,10 @@ archive_strip_options(const char *options)
 	}
 	return rest;
 }
+
+void
+archive_warn_of_options(const char *options)
+{
+	if (options != NULL && strcmp(archive_strip_options(options), options) != 0)
+		warning("the archive settings were left out of the server's command line; remove them from whatever starts it");
+}

@@ -56,5 +56,7 @@ extern bool archive_save_pending(const char *dir, const char *target);
 
 /* A standby_command_line() without archive settings, which would override postgresql.auto.conf */
 extern const char *archive_strip_options(const char *options);
+/* Says so if it had any; options can be NULL */
+extern void archive_warn_of_options(const char *options);
 
 #endif							/* ARCHIVE_H */

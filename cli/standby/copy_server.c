@@ -190,13 +190,10 @@ enum mtm_exit
 copy_start_as_before(const struct standby *s, const char *options, bool has_new_archive, int timeout_s)
 {
 	struct standby as_before = *s;
-	const char *used = options != NULL && has_new_archive ? archive_strip_options(options) : options;
 
-	if (used != options && strcmp(used, options) != 0)
-		warning("the archive settings were left out of the server's command line; remove them from whatever starts it");
 	/* the options name the configuration if it is elsewhere */
 	as_before.conf = s->dir;
-	return standby_start(&as_before, used, timeout_s);
+	return standby_start(&as_before, options != NULL && has_new_archive ? archive_strip_options(options) : options, timeout_s);
 }
 
 enum mtm_exit

@@ -16,6 +16,7 @@
 #include "../server/links.h"
 #include "../server/debian.h"
 #include "../server/server_processes.h"
+#include "../standby/archive.h"
 
 #define ASK_MS		500
 #define SETTLE_MS	5000
@@ -129,6 +130,8 @@ start_with_pg_ctl(const struct upgrade *u)
 	s.log = u->fact[FACT_LOG];
 	if (u->step >= STEP_REVERT)
 		s.pgbin = u->fact[FACT_OLD_PGBIN];
+	if (has_new_archive)
+		archive_warn_of_options(u->fact[FACT_OPTIONS]);
 	return copy_start_as_before(&s, u->fact[FACT_OPTIONS], has_new_archive, SERVER_TIMEOUT_S) == MTM_EXIT_OK;
 }
 

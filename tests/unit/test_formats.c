@@ -142,7 +142,7 @@ test_versions(void **state)
 	{
 		m.version = version;
 		len = wire_msg_encode(&m, buf, sizeof(buf));
-		assert_int_equal(wire_frame_version(buf), version < 2 ? 1 : version < 6 ? 2 : version < 8 ? 6 : 8);
+		assert_int_equal(wire_frame_version(buf), version < 2 ? 1 : version < 6 ? 2 : version < 8 ? 6 : version < 9 ? 8 : 9);
 		assert_true(wire_msg_decode(&back, NULL, 0, buf, len));
 		assert_string_equal(back.u.status.problem, version < 2 ? "" : "disk full");
 	}
