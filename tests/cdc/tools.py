@@ -269,7 +269,8 @@ class Pgcopydb(Tool):
         wait_for("pgcopydb to close its files and exit",
                  lambda: set(run("ps", "-o", "state=", "--sid", self.process.pid, check=False).stdout.split()) <= {"Z"})
         self.process.wait()
-        self.process = self.spawn("pgcopydb", "follow", self.source_option, self.target_option, "--resume", "--not-consistent")
+        # "follow" runs both halves at once, and may then replay a file that it is still writing.
+        self.process = self.spawn("pgcopydb", "stream", "prefetch", self.source_option, self.target_option, "--resume", "--not-consistent")
 
     def is_streaming(self, recent_key):
         # It applies nothing until a WAL segment is complete.
@@ -280,6 +281,7 @@ class Pgcopydb(Tool):
         wait_for("pgcopydb to reach its end position", self.has_exited)
         if self.process.returncode != 0:
             raise Failure(f"pgcopydb exited with code {self.process.returncode}")
+        self.call("pgcopydb", "stream", "catchup", self.source_option, self.target_option, "--resume", "--not-consistent")
 
 
 class PgcopydbOut(Pgcopydb):
