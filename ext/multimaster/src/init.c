@@ -144,6 +144,7 @@ startup_memory(void)
 		mtm_shared->is_node = mtm_node_file_exists();
 		if (mtm_shared->is_node)
 		{
+			mtm_node_file_check_position();
 			mtm_shared->collation_check = MTM_COLLATIONS_UNCHECKED;
 			mtm_duplicate_hold_archive();
 		}

@@ -75,7 +75,7 @@ void
 mtm_database_prepare(const MtmNodeConfig *node)
 {
 	if (node->eventual)
-		mtm_journal_start();
+		mtm_journal_start(node->has_files);
 	if (node->ended[0] != '\0')
 		mtm_node_disable(node->ended);
 }
@@ -147,8 +147,10 @@ mtm_database_open(const MtmNodeConfig *node, struct log_store *store, uint64 *ap
 		*applied = mtm_position_applied(node->origin);
 		mtm_position_settle(node->origin, *applied);
 		durable_applied = *applied;
-		mtm_divergence_load(node->node_id, node->joining ? *applied : 0);
+		mtm_divergence_load(node->node_id, node->joining ? *applied : 0, node->has_files);
 	}
+	if (node->lost_position)
+		return "the database's position in the log was lost with file \"" MTM_ORIGINS_FILE "\"";
 	if (*applied > log_last(store) && !node->joining)
 		return psprintf("the database has applied log entry " UINT64_FORMAT
 						", but the log ends at " UINT64_FORMAT,

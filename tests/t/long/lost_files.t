@@ -30,7 +30,7 @@ sub insert
 	return $error eq '';
 }
 
-sub remedy { return ($c->home->try_anyway(3, "SELECT text || ' ' || remedy FROM mtm.problems() WHERE code IN ('not_started', 'disabled', 'rebuild_needed') AND (local OR node IS NULL)"))[0]; }
+sub remedy { return ($c->home->try_anyway(3, "SELECT text || ' ' || remedy FROM mtm.problems() WHERE code IN ('not_started', 'disabled', 'rebuild_needed', 'quarantined') AND (local OR node IS NULL)"))[0]; }
 
 # Returns "heals", or the problem that the node has named
 sub after
@@ -51,7 +51,11 @@ sub after
 
 	my $outcome;
 	poll_until(sub { $outcome = insert(3) ? 'heals' : remedy() =~ s/.*has not started yet.*//sr }) or timed_out("$name: node 3 neither writes nor says why");
-	if ($outcome ne 'heals')
+	if ($outcome =~ /mtm node resume 3/)
+	{
+		mtm_ok("$name: the node is quarantined until it has been compared", qw(node resume 3 -d), $c->home->uri(1));
+	}
+	elsif ($outcome ne 'heals')
 	{
 		like($outcome, qr/mtm node rebuild/, "$name: the node stays closed, and names its remedy");
 		mtm_ok('... which works', qw(node rebuild --yes --dir), $data, '--from', $c->home->uri(1));
@@ -85,10 +89,15 @@ push @files, 'pg_multimaster/log/*.seg';
 note("files: @files");
 for my $file (@files)
 {
-	after("$file removed", "rm -rf $file");
+	my $outcome = after("$file removed", "rm -rf $file");
+	isnt($outcome, 'heals', 'the file might have recorded a quarantine') if $file =~ /divergence$/;
 	after("$file emptied", "find $file -type f -exec truncate -s 0 {} + || true");
 	after("$file older", "rm -rf $file; cd $older; cp -a --parents $file $data || true");
 }
+
+# --- PostgreSQL's file with the node's position in the log ---
+
+like(after('replorigin_checkpoint removed', 'rm pg_logical/replorigin_checkpoint'), qr/position in the log was lost/, 'the log is not applied twice');
 
 # --- the disk of node 1, of which it is now a copy, is mounted instead ---
 

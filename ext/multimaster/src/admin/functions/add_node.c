@@ -257,14 +257,21 @@ check_cleanup_differs(const Newcomer *a, MtmRemote *conn, const char *who)
 	}
 }
 
-/* It must be possible to compare with the node whose settings it has inherited */
+/* The new node has inherited its source's rows and settings */
 static void
-check_source_online(const Newcomer *a, const MtmMemberStatus *members)
+check_source(const Newcomer *a, const MtmMemberStatus *members, bool archives)
 {
 	const char *id = mtm_find_text_value(ask(a, "SELECT pg_catalog.pg_read_file('" MTM_COPIED_FILE "')"), "node_id");
-	int			source = id ? atoi(id) : 0;
+	const int	source = id ? atoi(id) : 0;
+	const bool	is_known = source >= 1 && source <= MTM_MAX_NODES;
 
-	if (source < 1 || source > MTM_MAX_NODES || !mtm_member_is_online(&members[source]))
+	if (is_known && members[source].id != 0 && members[source].figures.divergence.quarantined)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the new node was copied from node %d, which is quarantined", source),
+				 errdetail("Its data might differ from that of the other nodes."),
+				 errhint("Repair and resume node %d first, or copy another node.", source)));
+	if (archives && (!is_known || !mtm_member_is_online(&members[source])))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the new node might write to the WAL archive of node %d", source),
@@ -302,8 +309,7 @@ check_with_members(const Newcomer *a, const MtmMemberStatus *members)
 	char	   *identity = ask(a, MTM_IDENTITY_QUERY);
 	char	   *archive = ask(a, ARCHIVE_QUERY);
 
-	if (archive != NULL)
-		check_source_online(a, members);
+	check_source(a, members, archive != NULL);
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		const MtmMemberStatus *m = &members[i];
@@ -650,6 +656,7 @@ mtm_node_join(PG_FUNCTION_ARGS)
 	config.base_index = (uint64) PG_GETARG_INT64(3);
 	config.base_term = (uint64) PG_GETARG_INT64(4);
 	config.joining = true;
+	config.has_files = config.lost_position = false;
 	if (config.node_id < 1 || config.node_id > MTM_MAX_NODES ||
 		mtm_config_parse(config.config, config.config_len, members) < 1)
 		ereport(ERROR,

@@ -115,7 +115,7 @@ is_before_start(merge_version now)
 
 /* J3 */
 void
-mtm_journal_start(void)
+mtm_journal_start(bool has_run)
 {
 	char	   *text = mtm_read_text_file(CLOCK_FILE);
 	const char *value = text ? mtm_find_text_value(text, "bound") : NULL;
@@ -124,17 +124,17 @@ mtm_journal_start(void)
 
 	SpinLockAcquire(&j->mutex);
 	j->start_clock = Max(j->clock, bound);
-	/* the others may lack what an earlier life wrote */
-	j->own_newest = Max(j->own_newest, bound);
 	/* also if that clock is set back: see check_memory() in read.c */
 	j->start_time = wall_clock();
 	j->clock = Max(j->start_clock, j->start_time);
+	/* The others may lack what an earlier run wrote, and the file may be lost or old. */
+	j->own_newest = Max(j->own_newest, has_run ? j->clock : bound);
 	j->promised = 0;
 	j->bound = Max(j->bound, bound);
 	bound = j->clock;
 	SpinLockRelease(&j->mutex);
 	mtm_numbers_housekeeping();
-	mtm_run_begin(bound);
+	mtm_run_begin(bound, has_run);
 	before_shmem_exit(lower_bound, 0);
 }
 

@@ -140,8 +140,8 @@ extern MtmJournal *mtm_journal;
 
 /* In _PG_init() */
 extern void mtm_journal_init(void);
-/* At the server's start, before anybody is let in */
-extern void mtm_journal_start(void);
+/* At the server's start, before anybody is let in.  has_run: this is not the node's first start. */
+extern void mtm_journal_start(bool has_run);
 
 /* ---- numbers (clock.c) ---- */
 

@@ -71,7 +71,7 @@ end_of_previous_run(void)
 }
 
 void
-mtm_run_begin(merge_version first)
+mtm_run_begin(merge_version first, bool has_run)
 {
 	TimestampTz now = mtm_version_time(mtm_journal->start_time);
 	XLogRecPtr	end = end_of_previous_run();
@@ -82,7 +82,7 @@ mtm_run_begin(merge_version first)
 		return;
 	Assert(!RecoveryInProgress());
 	text = mtm_read_text_file(RUNS_FILE);
-	if (text != NULL)
+	if (text != NULL || has_run)
 		pfree(parse_runs(text).run);
 	mtm_write_text_file(RUNS_FILE, psprintf("%s" RUN_LINE, text != NULL ? text : RUNS_HEADER,
 											(long long) now, (long long) first, LSN_FORMAT_ARGS(end)));

@@ -33,8 +33,8 @@ enum
 
 /* ---- runs.c ---- */
 
-/* T1.  first: where the clock begins */
-extern void mtm_run_begin(merge_version first);
+/* T1.  first: where the clock begins.  ERROR if has_run, and the record of the earlier runs is lost. */
+extern void mtm_run_begin(merge_version first, bool has_run);
 /* This node's timeline, with the current run at that point.  Valid until the next call. */
 extern const struct timeline *mtm_own_timeline(XLogRecPtr lsn, merge_version promised);
 /* T4: if the witness knows more of this node than is here, disables the node and returns false */

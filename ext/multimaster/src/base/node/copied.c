@@ -73,6 +73,18 @@ set_read_only(const char *value)
 	mtm_write_text_file(MTM_COPIED_FILE, psprintf(READ_ONLY_KEY " = %s\n%s", value, mtm_read_text_file(MTM_COPIED_FILE)));
 }
 
+/* A backup may have left out pg_multimaster, or the file may be damaged.  A copy that was released has no mark. */
+static void
+replace_lost_file(void)
+{
+	const char *mark = mtm_read_text_file(MTM_MARK_FILE);
+
+	if (mark == NULL || mtm_find_text_value(mtm_read_text_file(MTM_COPIED_FILE), "members") != NULL)
+		return;
+	(void) MakePGDirectory(MTM_DIRECTORY);
+	mtm_write_text_file(MTM_COPIED_FILE, psprintf(READ_ONLY_KEY " = on\n%s", mark));
+}
+
 /* C2 */
 static void
 give_up_identity(const char *sign)
@@ -107,12 +119,8 @@ mtm_copied_check(void)
 
 	if (sign != NULL && file_exists(MTM_NODE_FILE))
 		give_up_identity(sign);
-	else if (sign != NULL && mtm_node_file_is_lost())
-	{
-		/* the backup has left out pg_multimaster */
-		(void) MakePGDirectory(MTM_DIRECTORY);
-		mtm_write_text_file(MTM_COPIED_FILE, mtm_read_text_file(MTM_MARK_FILE));
-	}
+	else if (!file_exists(MTM_NODE_FILE) && (sign != NULL || file_exists(MTM_COPIED_FILE)))
+		replace_lost_file();
 	may_be_read_only = file_exists(MTM_COPIED_FILE);
 	if (sign != NULL && may_be_read_only && read_only_value() == NULL)
 		set_read_only("on");
@@ -125,6 +133,7 @@ mtm_copied_is_read_only(MtmNodeConfig *config)
 
 	if (!may_be_read_only || mtm_shared->is_node || RecoveryInProgress())
 		return false;
+	replace_lost_file();
 	value = read_only_value();
 	may_be_read_only = value != NULL && strcmp(value, "on") == 0;
 	return may_be_read_only && mtm_copied_load(config);

@@ -198,7 +198,7 @@ parse_file(const char *text, State *state)
 }
 
 void
-mtm_divergence_load(int node_id, uint64 copied_upto)
+mtm_divergence_load(int node_id, uint64 copied_upto, bool has_file)
 {
 	const char *text = mtm_read_text_file(STATE_FILE);
 	State		state = {0};
@@ -207,17 +207,17 @@ mtm_divergence_load(int node_id, uint64 copied_upto)
 	/* a copy of a data directory has the file of its source */
 	if (text != NULL && parse_number(text, "node_id", &ok) != (uint64) node_id && ok)
 		text = NULL;
-	if (text == NULL && copied_upto != 0)
+	if (text == NULL && !has_file)
 	{
 		/* D3: earlier verdicts are about a node that had this ID before */
 		state.equal_at = copied_upto;
 		write_file(node_id, &state);
 	}
-	else if (text != NULL && !parse_file(text, &state))
+	else if (text == NULL || !parse_file(text, &state))
 	{
 		ereport(WARNING,
 				(errcode(ERRCODE_DATA_CORRUPTED),
-				 errmsg("file \"%s\" is damaged or was written by a later release", STATE_FILE),
+				 errmsg("file \"%s\" is missing, damaged, or was written by a later release", STATE_FILE),
 				 errdetail("This node is quarantined until it has been compared with the others.")));
 		state = (State) {.told.quarantined = true};
 	}

@@ -25,8 +25,11 @@ extern const char *mtm_divergence_remedy(void);
 
 /* ---- consensus worker ---- */
 
-/* Before anything is applied.  copied_upto: position of a database that was just copied, else 0 */
-extern void mtm_divergence_load(int node_id, uint64 copied_upto);
+/*
+ * Before anything is applied.  copied_upto: position of a database that was just copied, else 0.
+ * has_file: an earlier start has created the file, so the node is quarantined if it is gone.
+ */
+extern void mtm_divergence_load(int node_id, uint64 copied_upto, bool has_file);
 /* Takes note of the other members' verdicts.  Returns whether this node is quarantined. */
 extern bool mtm_divergence_listen(const struct order *order);
 

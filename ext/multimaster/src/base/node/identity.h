@@ -34,6 +34,7 @@
 #define MTM_LOG_DIRECTORY	"pg_multimaster/log"
 #define MTM_NODE_FILE		MTM_DIRECTORY "/node"
 #define MTM_MARK_FILE		"pg_logical/multimaster_node"
+#define MTM_ORIGINS_FILE	"pg_logical/replorigin_checkpoint"	/* PostgreSQL's; it has the applied index */
 #define MTM_EPOCH_FILE		MTM_DIRECTORY "/epoch"
 /* Why such a node is disabled */
 #define MTM_PARTED_REASON	"it was taken out of its cluster, and what was written here since is nowhere else"
@@ -64,6 +65,10 @@ typedef struct MtmNodeConfig
 	uint32		config_len;
 	/* the database was copied, the log has yet to get to where the copy is */
 	bool		joining;
+	/* The node has created its files, so one that is missing has been lost.  Never while it is joining. */
+	bool		has_files;
+	/* The server was once started without MTM_ORIGINS_FILE */
+	bool		lost_position;
 } MtmNodeConfig;
 
 typedef struct MtmMember
@@ -97,8 +102,12 @@ extern bool mtm_node_file_load_from(const char *path, MtmNodeConfig *config);
 extern void mtm_node_file_save(const MtmNodeConfig *config);
 /* In the postmaster: FATAL for pg_upgrade without "mtm node upgrade", and for a normal start during it */
 extern void mtm_node_file_check_upgrade(void);
+/* In the postmaster: sets lost_position if necessary */
+extern void mtm_node_file_check_position(void);
 /* ERROR if the file was written for another database system */
 extern void mtm_node_file_check_system(const MtmNodeConfig *config);
+/* Called at each start, once the files that has_files stands for exist */
+extern void mtm_node_file_note_files(MtmNodeConfig *config);
 /* The log has all that the database was copied with */
 extern void mtm_node_file_joined(MtmNodeConfig *config);
 /* Remove all of pg_multimaster */

@@ -152,6 +152,8 @@ mtm_node_file_load_from(const char *path, MtmNodeConfig *config)
 	value = mtm_find_text_value(text, "base_term");
 	config->base_term = value ? strtoull(value, NULL, 10) : 0;
 	config->joining = mtm_find_text_value(text, "joining") != NULL;
+	config->has_files = mtm_find_text_value(text, "has_files") != NULL;
+	config->lost_position = mtm_find_text_value(text, "lost_position") != NULL;
 	value = mtm_find_text_value(text, "mode");
 	config->eventual = value != NULL && strcmp(value, "eventual") == 0;
 	value = mtm_find_text_value(text, "ended");
@@ -226,6 +228,7 @@ mtm_node_file_save(const MtmNodeConfig *config)
 	StringInfoData text;
 	char	   *hex = palloc(config->config_len * 2 + 1);
 
+	Assert(!(config->joining && config->has_files));
 	if (MakePGDirectory(MTM_DIRECTORY) < 0 && errno != EEXIST)
 		ereport(ERROR,
 				(errcode_for_file_access(),
@@ -245,6 +248,10 @@ mtm_node_file_save(const MtmNodeConfig *config)
 						 config->base_index, config->base_term);
 	if (config->joining)
 		appendStringInfoString(&text, "joining = 1\n");
+	if (config->has_files)
+		appendStringInfoString(&text, "has_files = 1\n");
+	if (config->lost_position)
+		appendStringInfoString(&text, "lost_position = 1\n");
 	if (config->eventual)
 		appendStringInfoString(&text, "mode = eventual\n");
 	if (config->ended[0] != '\0')
@@ -273,6 +280,18 @@ mtm_node_file_check_upgrade(void)
 				 errhint("Run \"mtm node upgrade\" again.")));
 }
 
+/* PostgreSQL goes on without the file and soon writes a new one, so the log would be applied a second time. */
+void
+mtm_node_file_check_position(void)
+{
+	MtmNodeConfig config;
+
+	if (may_exist(MTM_ORIGINS_FILE) || !mtm_node_file_load(&config) || config.eventual)
+		return;
+	config.lost_position = true;
+	mtm_node_file_save(&config);
+}
+
 void
 mtm_node_file_check_system(const MtmNodeConfig *config)
 {
@@ -290,9 +309,19 @@ mtm_node_file_check_system(const MtmNodeConfig *config)
 }
 
 void
+mtm_node_file_note_files(MtmNodeConfig *config)
+{
+	if (config->has_files || config->joining)
+		return;
+	config->has_files = true;
+	mtm_node_file_save(config);
+}
+
+void
 mtm_node_file_joined(MtmNodeConfig *config)
 {
 	config->joining = false;
+	config->has_files = true;
 	mtm_node_file_save(config);
 	if (unlink(MTM_COPIED_FILE) < 0 && errno != ENOENT)
 		ereport(WARNING,

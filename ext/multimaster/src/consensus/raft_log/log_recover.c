@@ -430,7 +430,7 @@ create_log(struct log_store *ls, uint64_t base_index, uint64_t base_term,
 	if (err != 0)
 		return log_fail(ls, LOG_IO, err, "could not read \"%s/%s\": %s", ls->dir,
 						LOG_MARK_NAME, strerror(err));
-	if (ls->term != 0 || (got == sizeof(mark) && log_mark_check(&mark) == LOG_OK && mark.gen != 0))
+	if (ls->opt.must_exist || ls->term != 0 || (got == sizeof(mark) && log_mark_check(&mark) == LOG_OK && mark.gen != 0))
 		return log_fail(ls, LOG_CORRUPT, 0, "all log files are missing from \"%s\"", ls->dir);
 
 	ls->flushed = base_index;

@@ -69,6 +69,7 @@ struct log_options
 	uint32_t	segment_bytes;	/* 0: 16 MB; may differ from that of older files */
 	uint32_t	tail_bytes;		/* newest records kept in memory, for sending; 0: 4 MB */
 	uint64_t	cluster;		/* must match the files' */
+	bool		must_exist;		/* an empty directory is an error, not a new log */
 };
 
 struct log_store;

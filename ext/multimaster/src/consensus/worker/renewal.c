@@ -228,6 +228,7 @@ renew(MtmNodeConfig *node, const MtmRenewal *r)
 		if (r->follow)
 		{
 			node->joining = true;
+			node->has_files = false;
 			node->ended[0] = '\0';	/* N4 may have come first */
 			node->base_index = r->base_index;
 			node->base_term = r->base_term;

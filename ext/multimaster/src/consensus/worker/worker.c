@@ -648,7 +648,9 @@ open_log(struct log_error *error)
 	struct log_options options = {
 		.segment_bytes = SEGMENT_BYTES,
 		.tail_bytes = TAIL_BYTES,
-		.cluster = node.cluster
+		.cluster = node.cluster,
+		/* With a new log, this member could help elect a leader that lacks acknowledged commits. */
+		.must_exist = node.has_files
 	};
 
 	for (bool first = true;; first = false)
@@ -694,6 +696,7 @@ open_store(void)
 								misfit, MTM_DIRECTORY));
 		return;
 	}
+	mtm_node_file_note_files(&node);
 	mtm_anchor_load(node.cluster);
 	check_anchor(Min(applied, log_last(store)));
 	if (stopped)
@@ -796,7 +799,10 @@ start_node(void)
 			mtm_node_mark_database(&node);
 		/* before anybody can ask for a number */
 		if (node.eventual)
+		{
 			mtm_database_prepare(&node);
+			mtm_node_file_note_files(&node);
+		}
 		else
 			mtm_received_start(receive_frame);
 		if (mtm_has_database && !node.eventual && mtm_shared->my_id == 0)
