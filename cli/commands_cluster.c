@@ -158,7 +158,7 @@ const struct command cluster_commands[] = {
 		"again.",
 		.example = "mtm cluster clone --dir /srv/node1 --host 10.9.0.1",
 		.options = {OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_LISTEN, OPT_NODES_FROM, OPT_CERT, OPT_KEY, OPT_CA, OPT_PGBIN, OPT_DRY_RUN,
-			OPT_YES, OPT_HELP},
+			OPT_FORCE, OPT_YES, OPT_HELP},
 		.run = run_cluster_clone,
 	},
 	{

@@ -45,7 +45,6 @@
 #define ARCHIVED_FILE	BACKUP_RECORD ".archived"
 #define UNCONFIRMED_FILE "pg_stat_tmp/multimaster_unconfirmed"	/* see consensus/worker/duplicate.c in the extension */
 #define AS_ARCHIVER		"MTM_AS_ARCHIVER"	/* set in a process that has the archiver's variables; "due" for a routine backup */
-#define DATA_DIR_LINE	2		/* of postmaster.pid */
 #define START_TIME_LINE 3
 #define HOUR_S			3600LL
 #define FULL_EVERY_S	(7 * 24 * HOUR_S)
@@ -128,7 +127,7 @@ identify(struct backup *b)
 
 	b->dir = pid_file_line(".", DATA_DIR_LINE);
 	b->node_file = file_read("pg_multimaster/node", true);
-	if (b->dir[0] == '\0' || b->node_file == NULL || path_exists("standby.signal"))
+	if (b->dir[0] == '\0' || text_line_value(b->node_file, "node_id") == NULL || path_exists("standby.signal"))
 	{
 		fail(MTM_EXIT_REFUSED, "%s is not the data directory of a running node", path_resolved("."));
 		hint("A restored server keeps its WAL until it becomes a node. If it will not, turn archive_mode off.");

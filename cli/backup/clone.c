@@ -24,13 +24,15 @@
 #include "../standby/data_directory.h"
 #include "restore.h"
 
-/* Where the server was last started, or NULL */
+/* Where the server was last started, or NULL if it was stopped and had not been given an absolute path */
 static const char *
 original_directory(const struct restore *r)
 {
 	const char *options = file_read(IN_DATA(r, "postmaster.opts"), true);
-	const char *option = options ? strstr(options, "\"-D\" \"") : NULL;
+	const char *option = options ? strstr(options, "\"-D\" \"/") : NULL;
 
+	if (pid_file_line(r->s.dir, DATA_DIR_LINE)[0] == '/')
+		return pid_file_line(r->s.dir, DATA_DIR_LINE);
 	return option ? text_format("%.*s", (int) strcspn(option + 6, "\""), option + 6) : NULL;
 }
 
@@ -50,7 +52,7 @@ check_links(const struct restore *r)
 	const char **tablespace = data_tablespaces(r->s.dir);
 	struct text_list links = {0};
 
-	if (original == NULL || is_same_file(original, r->s.dir))
+	if (original != NULL ? is_same_file(original, r->s.dir) : option_given(r->inv, OPT_FORCE))
 		return MTM_EXIT_OK;
 	text_list_add(&links, "pg_wal");
 	text_list_add(&links, "pg_multimaster");
@@ -58,7 +60,15 @@ check_links(const struct restore *r)
 		text_list_add(&links, text_format("pg_tblspc/%s", *tablespace));
 	for (int i = 0; i < links.n; i++)
 	{
-		if (!is_same_file(IN_DATA(r, links.item[i]), text_format("%s/%s", original, links.item[i])))
+		struct stat st;
+
+		if (original == NULL && lstat(IN_DATA(r, links.item[i]), &st) == 0 && S_ISLNK(st.st_mode))
+		{
+			fail(MTM_EXIT_REFUSED, "%s is a symbolic link, and might lead to the files of the original server", IN_DATA(r, links.item[i]));
+			hint("Make sure that all links lead to copies from the same snapshot, then use --force.");
+			return MTM_EXIT_REFUSED;
+		}
+		if (original == NULL || !is_same_file(IN_DATA(r, links.item[i]), text_format("%s/%s", original, links.item[i])))
 			continue;
 		fail(MTM_EXIT_REFUSED, "%s leads to the files of the server in %s", IN_DATA(r, links.item[i]), original);
 		hint("Point that link to a copy from the same snapshot.");

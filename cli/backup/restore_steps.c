@@ -14,7 +14,6 @@
 #include "../base/files.h"
 #include "../base/process.h"
 #include "../cluster/cluster_create.h"
-#include "../rebuild/node_rebuild.h"
 #include "../server/connection.h"
 #include "../server/conninfo.h"
 #include "../server/node_status.h"

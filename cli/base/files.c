@@ -254,7 +254,15 @@ file_write(const char *path, const char *text, mode_t mode)
 	if (fd >= 0 && close(fd) != 0)
 		ok = false;
 	if (ok && rename(temp, path) == 0)
+	{
+		/* Callers record a step before they take it.  We may lack the right to read the directory. */
+		if ((fd = open(dirname(text_copy(path)), O_RDONLY | O_DIRECTORY | O_CLOEXEC)) >= 0)
+		{
+			(void) fsync(fd);
+			close(fd);
+		}
 		return true;
+	}
 	fail(MTM_EXIT_CONFIG, "could not write %s: %s", path, strerror(errno));
 	if (fd >= 0)
 		unlink(temp);

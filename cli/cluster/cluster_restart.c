@@ -143,8 +143,14 @@ check_alone(struct drain *d)
 	struct facts f;
 
 	for (const struct cluster_node *node = d->view.node; node < d->view.node + d->view.n; node++)
-		if (strcmp(node->state, "online") == 0 && read_facts(d, node->id, &f) && f.labeled != (node == d->node && d->label != NULL))
+	{
+		if (strcmp(node->state, "online") != 0)
+			continue;
+		if (!read_facts(d, node->id, &f))
+			return fail(MTM_EXIT_CONNECT, "could not ask node %d whether another command is restarting it", node->id);
+		if (f.labeled != (node == d->node && d->label != NULL))
 			return fail(MTM_EXIT_REFUSED, "another command has changed the service state of node %1$d; if it has ended, run \"mtm node undrain %1$d\"", node->id);
+	}
 	return MTM_EXIT_OK;
 }
 
@@ -203,12 +209,10 @@ restart_in_place(struct drain *d)
 static void
 wait_until_known(struct drain *d, int id)
 {
-	const int64_t deadline = clock_ms() + SLOTS_WAIT_MS;
 	const char *sql = text_format("SELECT 1 FROM mtm.nodes() n WHERE id = %d AND (service <> 'active'%s)", id, !failover_slots_are_on(d->view.conn) ? "" :
 								  " OR EXISTS (SELECT FROM mtm.slots WHERE cardinality(nodes) > 0 AND n.id <> ALL (nodes))");
 
-	while (connection_value(d->view.conn, sql, 0, d->view.timeout_ms) != NULL && clock_ms() < deadline && !process_interrupted)
-		sleep_ms(POLL_MS);
+	(void) connection_wait(d->view.conn, sql, SLOTS_WAIT_MS);
 }
 
 /* The label goes last, because a HAProxy may have been told to drain the node too */

@@ -680,7 +680,6 @@ connect_after_earlier_run(struct creation *c, struct member *m, const char **err
 	const char *const query = "SELECT pid FROM pg_stat_activity WHERE application_name = 'mtm' AND state = 'active'"
 		" AND pid <> pg_backend_pid() AND query ~ '^(CREATE|ALTER) |"
 		"mtm[.](init_cluster|add_referee|set_consistency|add_database|replicate_all_databases)[(]' LIMIT 1";
-	const int64_t deadline = clock_ms() + (int64_t) c->timeout_s * 1000;
 	const char *pid;
 
 	if (!member_connect(c, m, error))
@@ -688,9 +687,8 @@ connect_after_earlier_run(struct creation *c, struct member *m, const char **err
 	if (connection_value(m->s.conn, query, 0, ANSWER_MS) == NULL)
 		return true;
 	progress("%s: waiting for a statement of an earlier command", m->name);
-	while ((pid = connection_value(m->s.conn, query, 0, ANSWER_MS)) != NULL && clock_ms() < deadline)
-		sleep_ms(POLL_MS);
-	if (pid != NULL)
+	/* the earlier command may terminate our session */
+	if ((pid = connection_wait(m->s.conn, query, c->timeout_s * 1000)) != NULL && !connection_query_failed())
 		note(c, m, "earlier command", text_format("running in process %s", pid), "finished", BY_HAND,
 			 "wait for it, or cancel it with pg_cancel_backend()");
 	member_disconnect(m);

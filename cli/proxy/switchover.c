@@ -117,6 +117,8 @@ run_switchover(const struct invocation *inv)
 	to = choose_successor(&d, option_text(inv, OPT_TO, NULL));
 	rc = to == 0 ? MTM_EXIT_REFUSED : drain_check_remaining(&d);
 	move = d.view.leader != to && (d.view.leader == d.node->id || option_given(inv, OPT_TO));
+	if (rc == MTM_EXIT_OK && move && d.view.leader == 0 && !d.view.eventual)
+		rc = fail(MTM_EXIT_REFUSED, "the cluster has no leader at the moment, so node %d cannot take over; retry", to);
 	if (rc == MTM_EXIT_OK && option_given(inv, OPT_DRY_RUN))
 		print_plan(&d, to, move);
 	else if (rc == MTM_EXIT_OK)

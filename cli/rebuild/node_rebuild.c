@@ -24,7 +24,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <openssl/crypto.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -71,6 +70,8 @@ write_conf(struct rebuild *r, const char *step)
 {
 	const char *text = text_format("step = %s\nnumber = %d\nhost = %s\n", step, r->number, r->host);
 
+	if (r->cluster != NULL)
+		text = text_format("%scluster = %s\n", text, r->cluster);
 	if (r->port != NULL)
 		text = text_format("%sport = %s\n", text, r->port);
 	if (r->options != NULL)
@@ -103,6 +104,7 @@ read_conf(struct rebuild *r)
 		return MTM_EXIT_OK;
 	number = text_line_value(text, "number");
 	r->step = text_line_value(text, "step");
+	r->cluster = text_line_value(text, "cluster");
 	r->host = text_line_value(text, "host");
 	r->port = text_line_value(text, "port");
 	r->options = text_line_value(text, "options");
@@ -154,6 +156,8 @@ identify(struct rebuild *r, const struct primary *p)
 	const char *ours = primary_value(p, "SELECT cluster_id FROM mtm.status()");
 	bool		replace = option_overrides(r->inv, OPT_REPLACE_DIRECTORY);
 
+	if ((r->cluster = ours) == NULL)
+		return MTM_EXIT_CONNECT;
 	if (text == NULL)
 		text = file_read(text_format("%s/pg_multimaster/copied_from", r->s.dir), true);
 	id = text_line_value(text, "node_id");
@@ -176,14 +180,14 @@ identify(struct rebuild *r, const struct primary *p)
 	}
 	if (id == NULL && access(r->s.dir, F_OK) == 0 && !directory_is_empty(r->s.dir) && !replace)
 		return fail(MTM_EXIT_REFUSED, "%s is neither empty nor a node's data directory", r->s.dir);
-	if (cluster != NULL && ours != NULL && strcmp(cluster, ours) != 0 && text_line_value(text, "ended") == NULL && !replace)
+	if (cluster != NULL && strcmp(cluster, ours) != 0 && text_line_value(text, "ended") == NULL && !replace)
 	{
 		fail(MTM_EXIT_REFUSED, "%s is a node of cluster %s, but --from points to cluster %s", r->s.dir, cluster, ours);
 		hint("If that cluster has replaced the old one, retry with --replace-directory.");
 		return MTM_EXIT_REFUSED;
 	}
 	/* there the number may be another server's */
-	if (cluster != NULL && ours != NULL && strcmp(cluster, ours) != 0 && member_value(r, p, "id") != NULL)
+	if (cluster != NULL && strcmp(cluster, ours) != 0 && member_value(r, p, "id") != NULL)
 	{
 		fail(MTM_EXIT_REFUSED, "%s was node %d of another cluster, and this cluster already has a different node %d", r->s.dir,
 			 r->number, r->number);
@@ -193,25 +197,6 @@ identify(struct rebuild *r, const struct primary *p)
 	if (r->number == p->node_id)
 		return fail(MTM_EXIT_USAGE, "--from points to node %d itself: specify another node", r->number);
 	return MTM_EXIT_OK;
-}
-
-/* The format is that of configuration entries (identity.h of the extension). */
-const char *
-recorded_conninfos(const char *node_file, int id)
-{
-	const char *hex = text_line_value(node_file, "members");
-	const char *found = NULL;
-	long		size = 0;
-	unsigned char *b = hex ? OPENSSL_hexstr2buf(hex, &size) : NULL;
-
-	for (int i = 0, len, at = size > 0 ? 3 + 2 * b[0] : 1; at <= size && i < b[0]; i++, at += len + 2)
-	{
-		len = b[at - 2] | (b[at - 1] & 0x7f) << 8;
-		if (at + len <= size && (id != 0 ? b[1 + 2 * i] == id : (b[at - 1] & 0x80) == 0))
-			found = text_format("%s%s%.*s", found ? found : "", found ? "\t" : "", len, (char *) b + at);
-	}
-	OPENSSL_free(b);
-	return found;
 }
 
 /* The file of a node that was added later lists only the members before it */
@@ -313,20 +298,15 @@ check_not_online(const struct rebuild *r, const struct primary *p)
 static enum mtm_exit
 check_ended(const struct rebuild *r, const struct primary *p)
 {
-	int64_t		deadline = clock_ms() + ENDED_TIMEOUT_MS;
-	const char *state;
+	const char *state = connection_wait(p->conn, text_format("SELECT nullif(state, 'unknown') FROM mtm.nodes() WHERE id = %d", r->number), ENDED_TIMEOUT_MS);
 
-	while ((state = member_value(r, p, "state")) != NULL && strcmp(state, "unknown") != 0)
-	{
-		if (clock_ms() >= deadline || process_interrupted)
-		{
-			fail(MTM_EXIT_REFUSED, "node %d runs on another machine, and is %s", r->number, state);
-			hint("Run the command on that machine. To replace it with this machine, stop that server first.");
-			return MTM_EXIT_REFUSED;
-		}
-		sleep_ms(POLL_MS);
-	}
-	return MTM_EXIT_OK;
+	if (state == NULL)
+		return MTM_EXIT_OK;
+	if (connection_query_failed())
+		return fail(MTM_EXIT_CONNECT, "could not ask node %d whether node %d still runs: %s", p->node_id, r->number, state);
+	fail(MTM_EXIT_REFUSED, "node %d runs on another machine, and is %s", r->number, state);
+	hint("Run the command on that machine. To replace it with this machine, stop that server first.");
+	return MTM_EXIT_REFUSED;
 }
 
 /* The others go on without it.  A leader that was ended is followed first. */
@@ -354,7 +334,7 @@ leave_cluster(const struct rebuild *r, const struct primary *p)
 		if (!done)
 			sleep_ms(POLL_MS);
 	}
-	return MTM_EXIT_OK;
+	return connection_query_failed() ? MTM_EXIT_CONNECT : MTM_EXIT_OK;
 }
 
 /* From then on it is no member, whoever starts it, also after a loss of power */
@@ -604,6 +584,22 @@ begin(struct rebuild *r, const struct primary *p)
 	return rc == MTM_EXIT_OK ? write_conf(r, "clear") : rc;
 }
 
+/* --from may name another node than at first.  In another cluster, the ID would be another server's. */
+static enum mtm_exit
+resume(struct rebuild *r, const struct primary *p)
+{
+	const char *ours = primary_value(p, "SELECT cluster_id FROM mtm.status()");
+
+	if (ours == NULL)
+		return MTM_EXIT_CONNECT;
+	if (r->cluster != NULL && strcmp(r->cluster, ours) != 0 && (member_value(r, p, "id") != NULL || connection_query_failed()))
+		return fail(MTM_EXIT_REFUSED, "the rebuild of node %d began in cluster %s, but --from points to cluster %s, which has a different node %d",
+					r->number, r->cluster, ours, r->number);
+	r->cluster = ours;
+	progress("resuming the rebuild of node %d at step \"%s\"", r->number, r->step);
+	return MTM_EXIT_OK;
+}
+
 /* As the server's user: all that comes before the new copy */
 static int
 prepare_as_owner(void *arg)
@@ -630,7 +626,7 @@ prepare_as_owner(void *arg)
 	if (rc == MTM_EXIT_OK && (r->step == NULL || (strcmp(r->step, "clear") == 0 && access(identity_path(r), F_OK) == 0)))
 		rc = begin(r, &p);
 	else if (rc == MTM_EXIT_OK)
-		progress("resuming the rebuild of node %d at step \"%s\"", r->number, r->step);
+		rc = resume(r, &p);
 	if (rc == MTM_EXIT_OK && strcmp(r->step, "copy") == 0 && has_joined(r, &p))
 	{
 		rc = finish_joining(r, &p);

@@ -27,6 +27,7 @@ struct rebuild
 	/* in rebuild.conf there */
 	const char *step;			/* NULL: it has not begun */
 	int			number;
+	const char *cluster;		/* of the source; NULL: begun before release 1.9 */
 	const char *host;
 	const char *port;			/* NULL: the one of the node that is copied */
 	const char *options;		/* of the server's command line; NULL: there was none */
@@ -55,7 +56,5 @@ extern bool keep_for_copy(const struct rebuild *r);
 extern bool keep_restore_settings(struct rebuild *r);
 /* At the end: hands over saved/, and says what became of archiving */
 extern bool keep_finish(const struct rebuild *r);
-/* From the text of a node file: a member's connection string, or for ID 0 those of all nodes, separated by tabs.  NULL: none */
-extern const char *recorded_conninfos(const char *node_file, int id);
 
 #endif							/* NODE_REBUILD_H */

@@ -279,6 +279,12 @@ keep_for_copy(const struct rebuild *r)
 bool
 keep_restore_settings(struct rebuild *r)
 {
+	if (!path_exists(in(r->kept, "settings")))
+	{
+		fail(MTM_EXIT_CONFIG, "%s, which held the node's configuration files, is missing", in(r->kept, "settings"));
+		hint("Create it with the files that the node is to have, and run the command again.");
+		return false;
+	}
 	for (const char *const *name = data_config_files; *name != NULL; name++)
 		if (!mirror(in(in(r->kept, "settings"), *name), in(r->s.dir, *name)))
 			return false;

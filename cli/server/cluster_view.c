@@ -314,7 +314,7 @@ value(const PGresult *result, int row, const char *column)
 enum mtm_exit
 cluster_refresh(struct cluster_view *view, const char **error)
 {
-	PGresult   *status = connection_query(view->conn, "SELECT my_node_id, leader_id, writer_id FROM mtm.status()",
+	PGresult   *status = connection_query(view->conn, "SELECT my_node_id, leader_id, writer_id, cluster_id FROM mtm.status()",
 										  0, NULL, view->timeout_ms);
 	PGresult   *nodes = NULL;
 	enum mtm_exit rc = MTM_EXIT_OK;
@@ -332,6 +332,7 @@ cluster_refresh(struct cluster_view *view, const char **error)
 		view->my_id = atoi(PQgetvalue(status, 0, 0));
 		view->leader = atoi(PQgetvalue(status, 0, 1));
 		view->writer = atoi(PQgetvalue(status, 0, 2));
+		view->cluster = text_copy(PQgetvalue(status, 0, 3));
 		view->n = 0;
 		for (int r = 0; r < PQntuples(nodes) && view->n < MAX_NODE_ID && *error == NULL; r++)
 		{
@@ -483,6 +484,14 @@ cluster_reach(const struct cluster_view *view, const struct cluster_node *node, 
 {
 	PGconn	   *conn = cluster_connect(view, node, error);
 
+	/* From this machine, the address may lead to another server, such as a clone. */
+	if (conn != NULL && connection_value(conn, text_format("SELECT 1 FROM mtm.status() WHERE my_node_id = %d AND cluster_id::text = '%s'", node->id,
+														   text_double_quotes(view->cluster, '\'')), 0, view->timeout_ms) == NULL)
+	{
+		*error = connection_query_failed() ? result_error(NULL, conn) : "its address leads to another server";
+		PQfinish(conn);
+		conn = NULL;
+	}
 	return conn ? conn : cluster_connect_relayed(view->conn, node->id, view->timeout_ms);
 }
 

@@ -29,6 +29,7 @@ struct cluster_view
 {
 	PGconn	   *conn;			/* to the node that was asked */
 	int			my_id;			/* that node */
+	const char *cluster;		/* its cluster's ID */
 	int			leader;			/* 0: none known */
 	int			writer;			/* the preferred writer; 0: none known */
 	bool		eventual;		/* an asynchronous cluster, which has neither */

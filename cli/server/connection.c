@@ -15,6 +15,7 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -24,6 +25,8 @@
 #include "../base/text.h"
 
 #define RETRY_PAUSE_MS	20
+#define WAIT_PAUSE_MS	50
+#define WAIT_ANSWER_MS	10000	/* the least time for an answer in connection_wait() */
 
 /* false: the deadline passed, or we were interrupted */
 static bool
@@ -68,6 +71,7 @@ one_line(const char *message)
 
 static bool wanted_password = false;
 static bool reached_server = false;
+static bool query_failed = false;
 
 bool
 connection_wanted_password(void)
@@ -79,6 +83,12 @@ bool
 connection_reached_server(void)
 {
 	return reached_server;
+}
+
+bool
+connection_query_failed(void)
+{
+	return query_failed;
 }
 
 /* Until it stands or has failed; false: it did not answer by then */
@@ -381,11 +391,17 @@ connection_query(PGconn *conn, const char *sql, int nparams, const char *const *
 				 int timeout_ms)
 {
 	struct text_list all = {0};
+	PGresult   *result;
 
 	if (PQinstanceData(conn, relayed) == NULL)
-		return query(conn, sql, nparams, params, 0, timeout_ms);
-	sql = relay_query(conn, sql, nparams, params, timeout_ms / 1000 + 1, &all);
-	return unpack(conn, query(conn, sql, all.n, all.item, 0, timeout_ms));
+		result = query(conn, sql, nparams, params, 0, timeout_ms);
+	else
+	{
+		sql = relay_query(conn, sql, nparams, params, timeout_ms / 1000 + 1, &all);
+		result = unpack(conn, query(conn, sql, all.n, all.item, 0, timeout_ms));
+	}
+	query_failed = PQresultStatus(result) != PGRES_TUPLES_OK && PQresultStatus(result) != PGRES_COMMAND_OK;
+	return result;
 }
 
 bool
@@ -448,6 +464,26 @@ connection_value(PGconn *conn, const char *sql, int column, int timeout_ms)
 		value = text_copy(PQgetvalue(result, 0, column));
 	PQclear(result);
 	return value;
+}
+
+/* No statement waits, because a standby's replay might wait for its snapshot.  One that replay cancels is repeated. */
+const char *
+connection_wait(PGconn *conn, const char *sql, int timeout_ms)
+{
+	for (const int64_t deadline = clock_ms() + timeout_ms;; sleep_ms(WAIT_PAUSE_MS))
+	{
+		struct text_block *mark = text_mark();
+		PGresult   *result = connection_query(conn, sql, 0, NULL, MAX(timeout_ms, WAIT_ANSWER_MS));
+		const char *sqlstate = PQresultErrorField(result, PG_DIAG_SQLSTATE);
+		const bool	is_final = query_failed && (sqlstate == NULL || strncmp(sqlstate, "40", 2) != 0);
+		const char *reason = query_failed ? result_error(result, conn) :
+			PQntuples(result) > 0 && !PQgetisnull(result, 0, 0) ? text_copy(PQgetvalue(result, 0, 0)) : NULL;
+
+		PQclear(result);
+		if (reason == NULL || is_final || clock_ms() >= deadline || process_interrupted)
+			return reason;
+		text_release(mark);
+	}
 }
 
 int

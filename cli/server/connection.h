@@ -52,6 +52,14 @@ extern PGresult *connection_retry(PGconn *conn, const char *sql, bool several_st
 
 /* A value of the first row; NULL: there is none, it is null, or an error, which is not printed */
 extern const char *connection_value(PGconn *conn, const char *sql, int column, int timeout_ms);
+/* Did the last connection_query() or connection_value() fail?  A safety check must not take that for "no row". */
+extern bool connection_query_failed(void);
+
+/*
+ * Repeats a query for as long as it returns a value, and returns NULL once it has none.  Otherwise returns the value at the
+ * timeout or interrupt, or the error message if connection_query_failed().
+ */
+extern const char *connection_wait(PGconn *conn, const char *sql, int timeout_ms);
 
 /* Is it that node which answers? */
 extern bool connection_leads_to(PGconn *conn, int node, int timeout_ms);

@@ -38,7 +38,7 @@ failover_slots_own(const char *dir, const char *slot)
 bool
 failover_slots_remain(PGconn *conn, int node)
 {
-	const char *names = !failover_slots_are_on(conn) ? "" :
+	const char *names = !failover_slots_are_on(conn) ? (connection_query_failed() ? NULL : "") :
 		connection_value(conn, text_format("SELECT coalesce(string_agg('\"' || slot_name || '\"', ', '), '') FROM mtm.slots s"
 										   " WHERE %d = ANY (nodes) AND NOT " SLOT_SERVED_WITHOUT, node, node), 0, ANSWER_MS);
 

@@ -13,6 +13,7 @@
 #include <sys/types.h>
 
 /* Lines of postmaster.pid, as in PostgreSQL's utils/pidfile.h */
+#define DATA_DIR_LINE 2
 #define PORT_LINE	4
 #define SOCKET_DIR_LINE 5		/* the first of the socket directories */
 #define SHARED_MEMORY_LINE 7	/* "key id" of the System V segment */

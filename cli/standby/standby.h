@@ -145,6 +145,8 @@ extern enum mtm_exit standby_attach(struct standby *s, const struct primary *p);
 extern const char *standby_state(PGconn *conn, const char *name);
 /* Likewise: the members that it knows of, as lines "ID = CONNINFO" that must not be printed */
 extern const char *standby_members(PGconn *conn);
+/* From the text of a node file: a node's connection string, or for ID 0 those of all nodes, separated by tabs.  NULL: none */
+extern const char *recorded_conninfos(const char *node_file, int id);
 /* The login of s->primary, at the address in another connection string */
 extern const char *standby_login_at(const struct standby *s, const char *member);
 

@@ -14,6 +14,7 @@
 
 #include "../base/clock.h"
 #include "../base/files.h"
+#include "../base/process.h"
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
@@ -103,12 +104,10 @@ primary_check_name(const struct standby *s, const struct primary *p)
 {
 	const char *sql = text_format("SELECT coalesce(host(client_addr), 'this machine') FROM pg_stat_replication WHERE usename = %s",
 								  sql_literal(p, s->name));
-	int64_t		deadline = clock_ms() + SENDER_END_MS;
-	const char *address;
 
 	/* one that was stopped just now may have a WAL sender that has not noticed */
-	while ((address = primary_value(p, sql)) != NULL && clock_ms() < deadline)
-		sleep_ms(100);
+	const char *address = connection_wait(p->conn, sql, SENDER_END_MS);
+
 	/* The role is replicated, so the name must be free on the other nodes too. */
 	for (int id = 1; id <= MAX_NODE_ID && address == NULL && p->node_id != 0 && s->node_host == NULL; id++)
 	{
@@ -117,12 +116,13 @@ primary_check_name(const struct standby *s, const struct primary *p)
 		if (id == p->node_id || primary_value(p, text_format("SELECT 1 FROM mtm.nodes() WHERE id = %d AND connected", id)) == NULL ||
 			(other.conn = cluster_connect_member(p->conn, id, STANDBY_ANSWER_MS)) == NULL)
 			continue;
-		while ((address = primary_value(&other, sql)) != NULL && clock_ms() < deadline)
-			sleep_ms(100);
+		address = connection_wait(other.conn, sql, SENDER_END_MS);
 		PQfinish(other.conn);
 	}
 	if (address == NULL)
 		return MTM_EXIT_OK;
+	if (connection_query_failed())
+		return fail(MTM_EXIT_CONNECT, "could not check whether the name \"%s\" is in use: %s", s->name, address);
 	fail(MTM_EXIT_REFUSED, "the name \"%s\" is in use by a standby on %s", s->name, address);
 	hint("Choose another name with --name.");
 	return MTM_EXIT_REFUSED;
@@ -198,46 +198,35 @@ limit_slots(const struct primary *p, struct granted *g)
 	return primary_execute(p, text_format("ALTER SYSTEM SET max_slot_wal_keep_size = '%lldMB'", (long long) keep_mb));
 }
 
-/*
- * NULL: there is none.  A standby that was stopped just now may have a WAL sender that
- * has not noticed.
- */
-static const char *
-slot_state(const struct primary *p, const char *name)
+/* Drops the physical slot of that name, if any.  A standby that was stopped just now may have a WAL sender that has not noticed. */
+static enum mtm_exit
+drop_slot(const struct standby *s, const struct primary *p)
 {
-	const char *sql = text_format("SELECT CASE WHEN slot_type <> 'physical' THEN 'other' WHEN active THEN 'active'"
-								  " ELSE coalesce(wal_status, 'lost') END FROM pg_replication_slots WHERE slot_name = %s", name);
-	int64_t		deadline = clock_ms() + STANDBY_ANSWER_MS;
+	const char *slot = text_format("FROM pg_replication_slots WHERE slot_name = %s AND slot_type = 'physical'", sql_literal(p, s->name));
+	const bool	was_interrupted = process_interrupted;
+	const char *why;
 
-	for (;;)
-	{
-		const char *state = primary_value(p, sql);
-
-		if (state == NULL || strcmp(state, "active") != 0 || clock_ms() > deadline)
-			return state;
-		sleep_ms(100);
-	}
+	/* undoing an interrupted command must wait too */
+	process_interrupted = false;
+	why = connection_wait(p->conn, text_format("SELECT 'it is in use' %s AND active", slot), STANDBY_ANSWER_MS);
+	process_interrupted |= was_interrupted;
+	if (why != NULL)
+		return fail(connection_query_failed() ? MTM_EXIT_CONNECT : MTM_EXIT_REFUSED, "could not drop the slot \"%s\" on the primary: %s", s->name, why);
+	return primary_execute(p, text_format("SELECT pg_drop_replication_slot(slot_name) %s", slot));
 }
 
 static enum mtm_exit
 make_slot(const struct standby *s, const struct primary *p, struct granted *g)
 {
 	const char *name = sql_literal(p, s->name);
-	const char *state = slot_state(p, name);
-	enum mtm_exit rc;
+	enum mtm_exit rc = limit_slots(p, g);
 
-	if (state != NULL && (strcmp(state, "other") == 0 || strcmp(state, "active") == 0))
-	{
-		fail(MTM_EXIT_REFUSED, "the slot \"%s\" on the primary is in use", s->name);
-		hint("Choose another name with --name.");
-		return MTM_EXIT_REFUSED;
-	}
-	rc = limit_slots(p, g);
-	if (rc != MTM_EXIT_OK)
-		return rc;
 	/* the role is ours, so an idle slot of that name is, too */
-	if (state != NULL)
-		rc = primary_execute(p, text_format("SELECT pg_drop_replication_slot(%s)", name));
+	if (rc == MTM_EXIT_OK && (rc = drop_slot(s, p)) == MTM_EXIT_OK &&
+		primary_value(p, text_format("SELECT 1 FROM pg_replication_slots WHERE slot_name = %s", name)) != NULL)
+		rc = fail(MTM_EXIT_REFUSED, "the slot \"%s\" on the primary is in use", s->name);
+	if (rc == MTM_EXIT_REFUSED)
+		hint("Choose another name with --name.");
 	if (rc == MTM_EXIT_OK)
 		rc = primary_execute(p, text_format("SELECT pg_create_physical_replication_slot(%s, true)", name));
 	g->slot = rc == MTM_EXIT_OK;
@@ -338,44 +327,19 @@ primary_grant(const struct standby *s, const struct primary *p, struct granted *
 }
 
 static bool
-drop_slot(const struct standby *s, const struct primary *p)
-{
-	const char *name = sql_literal(p, s->name);
-	int64_t		deadline = clock_ms() + STANDBY_ANSWER_MS;
-
-	/* its WAL sender may need a moment to notice that the standby is gone */
-	for (;;)
-	{
-		const char *active = primary_value(p, text_format(
-														  "SELECT active FROM pg_replication_slots WHERE slot_name = %s AND slot_type = 'physical'", name));
-
-		if (active == NULL)
-			return true;
-		if (active[0] == 'f')
-			return primary_execute(p, text_format("SELECT pg_drop_replication_slot(%s)", name)) == MTM_EXIT_OK;
-		if (clock_ms() > deadline)
-		{
-			fail(MTM_EXIT_TIMEOUT, "the slot \"%s\" on the primary is still in use", s->name);
-			return false;
-		}
-		sleep_ms(100);
-	}
-}
-
-static bool
 drop_role(const struct standby *s, const struct primary *p)
 {
 	const char *ours = primary_value(p, text_format(
 													"SELECT true FROM pg_roles WHERE rolname = %s AND shobj_description(oid, 'pg_authid') = '%s'",
 													sql_literal(p, s->name), STANDBY_ROLE_COMMENT));
 
-	return ours == NULL || primary_execute(p, text_format("DROP ROLE %s", sql_name(p, s->name))) == MTM_EXIT_OK;
+	return ours == NULL ? !connection_query_failed() : primary_execute(p, text_format("DROP ROLE %s", sql_name(p, s->name))) == MTM_EXIT_OK;
 }
 
 bool
 primary_release(const struct standby *s, const struct primary *p)
 {
-	const bool	dropped = drop_slot(s, p);
+	const bool	dropped = drop_slot(s, p) == MTM_EXIT_OK;
 
 	return hba_update(s, p, false) == MTM_EXIT_OK && dropped;
 }
@@ -418,7 +382,7 @@ primary_undo(const struct standby *s, const struct primary *p, const struct gran
 											" WHERE slot_name = %s AND slot_type = 'physical'", sql_literal(p, s->name)));
 	/* before any commit: it would wait for the standby that is gone */
 	ok = !s->sync || primary_set_sync(s, p, false) == MTM_EXIT_OK;
-	ok = (!g->slot || drop_slot(s, p)) && ok;
+	ok = (!g->slot || drop_slot(s, p) == MTM_EXIT_OK) && ok;
 	ok = (!g->hba || hba_update(s, p, false) == MTM_EXIT_OK) && ok;
 	ok = primary_reset(p, g) && ok;
 	ok = (!g->role || drop_role(s, p)) && ok;

@@ -65,8 +65,17 @@ standby_resolve_move(struct standby *s, int timeout_s)
 
 	if (path_exists(staged(s, "")))
 		server_end_for_good(staged(s, ""), STANDBY_ANSWER_MS);
+	if (version == NULL && path_exists(staged(s, "/PG_VERSION")) && !path_exists(text_format("%s/PG_VERSION", s->dir)))
+		return fail(MTM_EXIT_CONFIG, "%s is missing or damaged, and the only copy of the data is in %s", path, staged(s, ""));
+	/* Someone may have removed the new copy since, or promoted the old one. */
+	if (version != NULL && text_line_value(record, "cleared") == NULL && path_exists(text_format("%s/PG_VERSION", s->dir)) &&
+		(!path_exists(staged(s, "/PG_VERSION")) || !path_exists(text_format("%s/standby.signal", s->dir))))
+	{
+		warning("an unfinished move can no longer be completed, so %s keeps its data", s->dir);
+		version = NULL;
+	}
 	if (version == NULL)
-		return path_remove(staged(s, "")) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+		return path_remove(path) && path_remove(staged(s, "")) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 	progress("replacing the old copy in %s", s->dir);
 	if (text_line_value(record, "cleared") == NULL &&
 		(standby_stop(s, timeout_s) != MTM_EXIT_OK || !standby_move_strays(s) || !give_up_old_copy(s, version) ||

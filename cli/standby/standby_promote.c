@@ -32,11 +32,25 @@ struct promotion
 	bool		primary_answers;
 };
 
+static const char *
+copied_path(const struct standby *s)
+{
+	return text_format("%s/pg_multimaster/copied_from", s->dir);
+}
+
 /* First column of the first row; NULL: no answer */
 static const char *
 ask(PGconn *conn, const char *sql)
 {
 	return connection_value(conn, sql, 0, STANDBY_ANSWER_MS);
+}
+
+/* After connection_open() has failed.  The attempt may have failed on our side, for example for lack of a root certificate. */
+static bool
+server_is_running(const char *login)
+{
+	return connection_reached_server() ||
+		PQping(text_format("%s password=none sslmode=disable sslrootcert='' connect_timeout=2", conninfo_without_secrets(login))) != PQPING_NO_RESPONSE;
 }
 
 /* Two servers that take writes of the same data never come together again */
@@ -47,14 +61,15 @@ check_primary_gone(struct promotion *m)
 	const char *recovery = NULL;
 	PGconn	   *conn = connection_open(m->s.primary, PRIMARY_MS, &error);
 
-	/* a server that wants another password is there all the same */
-	if (conn == NULL && !connection_wanted_password() && (!connection_reached_server() || standby_copied_value(&m->s, "cluster") == NULL))
+	if (conn == NULL && !server_is_running(m->s.primary))
 	{
 		progress("the primary does not answer: %s", error);
 		return MTM_EXIT_OK;
 	}
 	if (conn != NULL)
 		recovery = ask(conn, "SELECT pg_is_in_recovery()");
+	else
+		progress("the primary refuses the connection: %s", error);
 	PQfinish(conn);
 	if (recovery != NULL && recovery[0] == 't')
 		return MTM_EXIT_OK;
@@ -93,12 +108,7 @@ member_may_accept_writes(const char *login, const char *cluster, struct text_lis
 	if (*conn != NULL)
 		return ask(*conn, text_format("SELECT 1 FROM mtm.status() WHERE status IN ('isolated', 'disabled', 'standby') OR"
 									  " (cluster_id::text ~ '^%s') IS NOT TRUE", cluster)) == NULL || completes_majority(*conn, cluster, isolated);
-	if (connection_reached_server())
-		return true;
-
-	/* The attempt may have failed on our side, for example for lack of a root certificate. */
-	return PQping(text_format("%s password=none sslmode=disable sslrootcert='' connect_timeout=2",
-							  conninfo_without_secrets(login))) != PQPING_NO_RESPONSE;
+	return server_is_running(login);
 }
 
 /* The other nodes go on without the source.  Asks all that the standby knows of, and all that those know of. */
@@ -110,7 +120,11 @@ check_cluster_gone(struct promotion *m, PGconn *standby, const char *password)
 	struct text_list asked = {0};
 	struct text_list isolated = {0};
 
-	if (cluster == NULL || option_overrides(m->inv, OPT_IGNORE_PRIMARY))
+	if (option_overrides(m->inv, OPT_IGNORE_PRIMARY))
+		return MTM_EXIT_OK;
+	if (cluster == NULL && path_exists(text_format("%s/" NODE_MARK, m->s.dir)))
+		return fail(MTM_EXIT_REFUSED, "%s is missing or damaged: restart the standby, which repairs it", copied_path(&m->s));
+	if (cluster == NULL)
 		return MTM_EXIT_OK;
 	if (standby_state(standby, "members") == NULL)
 		warning("the standby is not registered, so it may not know all nodes of its cluster: make sure that none accepts writes");
@@ -118,7 +132,8 @@ check_cluster_gone(struct promotion *m, PGconn *standby, const char *password)
 	for (int i = 0; i < lists.n * MAX_NODE_ID; i++)
 	{
 		const int	id = i % MAX_NODE_ID + 1;
-		const char *member = text_line_value(lists.item[i / MAX_NODE_ID], text_format("%d", id));
+		const char *list = lists.item[i / MAX_NODE_ID];
+		const char *member = list ? text_line_value(list, text_format("%d", id)) : recorded_conninfos(file_read(copied_path(&m->s), true), id);
 		const char *login = member ? standby_login_at(&m->s, member) : NULL;
 		const char *error;
 		PGconn	   *conn;
@@ -146,34 +161,6 @@ check_cluster_gone(struct promotion *m, PGconn *standby, const char *password)
 	return MTM_EXIT_OK;
 }
 
-/*
- * Asks until the answer is yes.  No statement waits, for replay could have to wait for its
- * snapshot; and one that replay cancels is repeated.  NULL, or why there is no such answer.
- */
-static const char *
-await(PGconn *conn, const char *sql, int timeout_s)
-{
-	const int64_t deadline = clock_ms() + (int64_t) timeout_s * 1000;
-
-	for (;;)
-	{
-		PGresult   *result = connection_query(conn, sql, 0, NULL, STANDBY_ANSWER_MS);
-		const bool	answered = PQresultStatus(result) == PGRES_TUPLES_OK;
-		const bool	yes = answered && PQgetvalue(result, 0, 0)[0] == 't';
-		const char *state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
-		const char *error = answered || (state != NULL && strncmp(state, "40", 2) == 0) ? NULL : result_error(result, conn);
-
-		PQclear(result);
-		if (yes)
-			return NULL;
-		if (error != NULL)
-			return error;
-		if (clock_ms() > deadline)
-			return text_format("timed out after %d s", timeout_s);
-		sleep_ms(POLL_MS);
-	}
-}
-
 /* Clients have to find it there now */
 static void
 tell_addresses(PGconn *conn)
@@ -192,12 +179,6 @@ tell_addresses(PGconn *conn)
 	}
 	warning("other machines cannot reach it: it listens on port %s of %s only", port, listen[0] ? listen : "its Unix socket");
 	hint("ALTER SYSTEM SET listen_addresses = '*', and restart it.");
-}
-
-static const char *
-copied_path(const struct standby *s)
-{
-	return text_format("%s/pg_multimaster/copied_from", s->dir);
 }
 
 const char *
@@ -368,6 +349,7 @@ replay_all(const struct promotion *m, PGconn **conn, const char *password)
 static enum mtm_exit
 promote(struct promotion *m, PGconn **session, const char *password)
 {
+	const char *in_recovery = text_format("SELECT 'timed out after %d s' WHERE pg_is_in_recovery()", m->timeout_s);
 	const char *why = replay_all(m, session, password);
 	PGconn	   *conn = *session;
 
@@ -384,10 +366,10 @@ promote(struct promotion *m, PGconn **session, const char *password)
 	if ((!option_given(m->inv, OPT_NEW_CLUSTER) || !m->s.own_archive || standby_state(conn, "archive_command") == NULL) &&
 		archive_before_promotion(&m->s, conn, m->primary_answers || path_exists(copied_path(&m->s))) != MTM_EXIT_OK)
 		return MTM_EXIT_CONFIG;
-	why = await(conn, "SELECT pg_promote(false)", m->timeout_s);
+	why = connection_wait(conn, "SELECT 'it was not accepted' WHERE NOT pg_promote(false)", m->timeout_s * 1000);
 	/* that fails if the promotion of an earlier attempt has just finished */
-	if (why == NULL || await(conn, "SELECT NOT pg_is_in_recovery()", 0) == NULL)
-		why = await(conn, "SELECT NOT pg_is_in_recovery()", m->timeout_s);
+	if (why == NULL || connection_wait(conn, in_recovery, 0) == NULL)
+		why = connection_wait(conn, in_recovery, m->timeout_s * 1000);
 	if (why != NULL)
 	{
 		fail(MTM_EXIT_TIMEOUT, "the promotion did not finish (%s); see %s", why, standby_log(&m->s));

@@ -10,6 +10,7 @@
  */
 #include "standby.h"
 
+#include <openssl/crypto.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -118,6 +119,25 @@ standby_members(PGconn *conn)
 	if (lines == NULL)
 		lines = connection_value(conn, "SELECT string_agg(id || ' = ' || conninfo || chr(10), '') FROM mtm.members WHERE state = 'active'", 0, STANDBY_ANSWER_MS);
 	return lines ? lines : connection_value(conn, "SELECT mtm.copied_members()", 0, STANDBY_ANSWER_MS);
+}
+
+/* The format is that of configuration entries (identity.h of the extension). */
+const char *
+recorded_conninfos(const char *node_file, int id)
+{
+	const char *hex = text_line_value(node_file, "members");
+	const char *found = NULL;
+	long		size = 0;
+	unsigned char *b = hex ? OPENSSL_hexstr2buf(hex, &size) : NULL;
+
+	for (int i = 0, len, at = size > 0 ? 3 + 2 * b[0] : 1; at <= size && i < b[0]; i++, at += len + 2)
+	{
+		len = b[at - 2] | (b[at - 1] & 0x7f) << 8;
+		if (at + len <= size && (id == 0 || b[1 + 2 * i] == id) && (b[at - 1] & 0x80) == 0)
+			found = text_format("%s%s%.*s", found ? found : "", found ? "\t" : "", len, (char *) b + at);
+	}
+	OPENSSL_free(b);
+	return found;
 }
 
 const char *

@@ -10,6 +10,8 @@
  *		the primary's parted;
  *	 3. a new copy.
  *
+ * A new copy erases the old one first.  So a standby that is merely slow, or whose primary has a problem, is kept.
+ *
  *-------------------------------------------------------------------------
  */
 #include "standby.h"
@@ -34,6 +36,7 @@
 
 #define GONE_ON_MESSAGE "has already been removed"
 #define LOST_SLOT_MESSAGE "has been invalidated"
+#define REPLAY_WAIT_MS 2000
 
 struct rejoining
 {
@@ -81,7 +84,7 @@ check_directory(const struct rejoining *r, const struct primary *p)
 		hint("Stop it first, or use --allow-online.");
 		return MTM_EXIT_REFUSED;
 	}
-	if (has_file(s, "pg_multimaster/node") && !replace)
+	if ((has_file(s, "pg_multimaster/node") || (has_file(s, NODE_MARK) && !has_file(s, "pg_multimaster/copied_from"))) && !replace)
 	{
 		fail(MTM_EXIT_REFUSED, "%s is a node of a cluster: converting it to a standby would stop it from being one", s->dir);
 		hint("A node that was down catches up automatically when it is started. Use --replace-directory to make it a standby anyway.");
@@ -177,23 +180,48 @@ rewind_directory(const struct rejoining *r, const struct primary *p)
 	return false;
 }
 
-/* Starts it and compares; on a failure the reason is in *why and the server is stopped */
+/* Is the server known to neither receive nor replay WAL?  One that was rewound is useless until it is consistent. */
+static bool
+is_stuck(const struct standby *s, const struct primary *p, bool rewound)
+{
+	struct server_state state;
+	const char *error;
+	const char *lsn;
+	PGconn	   *conn;
+	bool		stuck;
+
+	server_inspect(s->dir, &state);
+	if (state.postmaster == 0)
+		return true;
+	if (primary_value(p, text_format("SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_stat_replication WHERE application_name = %s AND state <> 'startup')",
+									 sql_literal(p, s->name))) == NULL)
+		return false;
+	if ((conn = standby_connect(s, PQconnectionUsedPassword(p->conn) ? PQpass(p->conn) : NULL, &error)) == NULL)
+		return rewound;
+	lsn = connection_value(conn, "SELECT pg_last_wal_replay_lsn()", 0, STANDBY_ANSWER_MS);
+	stuck = lsn != NULL && connection_wait(conn, text_format("SELECT 1 WHERE pg_last_wal_replay_lsn() = '%s'", lsn), REPLAY_WAIT_MS) != NULL &&
+		!connection_query_failed();
+	PQfinish(conn);
+	return stuck;
+}
+
+/* Starts it and compares.  If only a new copy can help, the reason is in *why; other failures are printed. */
 static enum mtm_exit
-try_to_follow(const struct rejoining *r, const struct primary *p, const char **why)
+try_to_follow(const struct rejoining *r, const struct primary *p, bool rewound, const char **why)
 {
 	const struct standby *s = &r->s;
 	struct stat st = {0};
 	const char *log;
+	const char *problem = "the server did not start";
 	enum mtm_exit rc = standby_configure(s, p);
 
+	*why = NULL;
 	if (stat(standby_log(s), &st) != 0)
 		st.st_size = 0;
 	if (rc == MTM_EXIT_OK)
 		rc = standby_start(s, NULL, r->timeout_s);
 	if (rc == MTM_EXIT_OK)
-		rc = standby_compare(s, p, r->timeout_s, NULL, why);
-	else
-		*why = "the server did not start";
+		rc = standby_compare(s, p, r->timeout_s, NULL, &problem);
 	if (rc == MTM_EXIT_OK)
 		return rc;
 	/* what the server itself says is nearer to the cause */
@@ -201,7 +229,13 @@ try_to_follow(const struct rejoining *r, const struct primary *p, const char **w
 	if (log != NULL && strlen(log) > (size_t) st.st_size &&
 		(strstr(log + st.st_size, GONE_ON_MESSAGE) != NULL || strstr(log + st.st_size, LOST_SLOT_MESSAGE) != NULL))
 		*why = "the required WAL is no longer on the primary or in an archive";
-	(void) standby_stop(s, r->timeout_s);
+	else if (option_overrides(r->inv, OPT_REPLACE_DIRECTORY) || is_stuck(s, p, rewound))
+		*why = problem;
+	else
+	{
+		fail(rc, "the standby does not follow yet: %s", problem);
+		hint("It has kept its data, and may still be catching up. Run the command again; with --replace-directory it makes a new copy if this fails.");
+	}
 	return rc;
 }
 
@@ -214,6 +248,8 @@ copy_anew(struct rejoining *r, const struct primary *p)
 
 	if (rc == MTM_EXIT_OK)
 		rc = data_check_tablespaces(s->dir, p);
+	if (rc == MTM_EXIT_OK && process_interrupted)
+		rc = fail(MTM_EXIT_TIMEOUT, "interrupted");
 	if (rc == MTM_EXIT_OK && (!prepare_replacement(r) || !file_write(replacing_path(s), "", 0600) ||
 							  !standby_move_strays(s) || !data_clear_tablespaces(s->dir, p) || !data_clear(s->dir)))
 		rc = MTM_EXIT_CONFIG;
@@ -224,11 +260,10 @@ copy_anew(struct rejoining *r, const struct primary *p)
 		rc = data_receive(s, p, true);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_configure(s, p);
-	if (rc == MTM_EXIT_OK)
-		rc = copy_start_following(s, p, r->timeout_s, &summary);
-	if (rc == MTM_EXIT_OK)
-		unlink(replacing_path(s));
-	return rc;
+	/* The copy is complete.  It may catch up and be promoted even if we stop waiting for it. */
+	if (rc == MTM_EXIT_OK && !path_remove(replacing_path(s)))
+		rc = MTM_EXIT_CONFIG;
+	return rc == MTM_EXIT_OK ? copy_start_following(s, p, r->timeout_s, &summary) : rc;
 }
 
 static enum mtm_exit
@@ -269,8 +304,10 @@ follow(struct rejoining *r, const struct primary *p)
 	}
 	if (same && (standby || rewound))
 	{
-		if (try_to_follow(r, p, &why) == MTM_EXIT_OK)
-			return MTM_EXIT_OK;
+		const enum mtm_exit rc = try_to_follow(r, p, rewound, &why);
+
+		if (why == NULL)
+			return rc;
 		progress("a new copy is needed, because %s", why);
 	}
 	else if (!same)

@@ -37,7 +37,7 @@ check_not_promoted(const struct removal *r)
 	bool		signal_there = access(text_format("%s/standby.signal", r->s.dir), F_OK) == 0;
 	bool		data_there = access(text_format("%s/PG_VERSION", r->s.dir), F_OK) == 0;
 
-	if (!data_there || (signal_there && !r->s.promoted) || option_overrides(r->inv, OPT_ALLOW_PROMOTED))
+	if ((!r->s.promoted && (!data_there || signal_there)) || option_overrides(r->inv, OPT_ALLOW_PROMOTED))
 		return MTM_EXIT_OK;
 	fail(MTM_EXIT_REFUSED, "%s is no longer a standby: it was promoted, and has data of its own", r->s.dir);
 	hint("Use --allow-promoted to remove it anyway.");

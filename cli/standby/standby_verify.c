@@ -250,27 +250,13 @@ probe_remove(const struct standby *s, const struct primary *p)
 
 /* ---- connection, positions ---- */
 
-/*
- * The probe has arrived, but the WAL sender may not have noted yet that it is at
- * the end; on a busy primary that takes until there is a pause.
- */
+/* The probe has arrived, but on a busy primary the WAL sender only notes that it has caught up when there is a pause. */
 static const char *
 await_streaming(const struct findings *f, const char *sql, int timeout_s)
 {
-	int64_t		deadline = clock_ms() + (int64_t) timeout_s * 1000;
-
-	for (;;)
-	{
-		struct text_block *mark = text_mark();
-		const char *state = ask(f->p->conn, sql, 0);
-
-		if (state != NULL && strcmp(state, "streaming") == 0)
-			return state;
-		if (f->rc != MTM_EXIT_OK || clock_ms() > deadline || process_interrupted)
-			return state;
-		text_release(mark);
-		sleep_ms(POLL_MS);
-	}
+	if (f->rc == MTM_EXIT_OK)
+		(void) connection_wait(f->p->conn, text_format("SELECT 1 WHERE NOT EXISTS (%s AND r.state = 'streaming')", sql), timeout_s * 1000);
+	return ask(f->p->conn, sql, 0);
 }
 
 static void
@@ -382,8 +368,13 @@ check_archive(struct findings *f)
 
 	if (f->s->archive == NULL)
 		return;
-	if (wal != NULL)
+	if (connection_query_failed())
+		failed(f, "archive", MTM_EXIT_CONNECT, "the primary does not answer");
+	else if (wal != NULL)
 		failed(f, "archive", MTM_EXIT_DEGRADED, text_format("the primary cannot archive %s: see its server log", wal));
+	else if (ask(f->p->conn, "SELECT 1 WHERE current_setting('archive_mode') <> 'off'"
+				 " AND current_setting('archive_command') || current_setting('archive_library') <> ''", 0) == NULL)
+		note(f, "archive", "warning", text_format("the primary does not archive its WAL, so %s falls behind", f->s->archive));
 	else
 		note(f, "archive", "ok", text_format("%s, up to %s", f->s->archive,
 											 ask(f->p->conn, "SELECT coalesce(last_archived_wal, 'nothing yet') FROM pg_stat_archiver", 0)));

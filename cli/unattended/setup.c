@@ -210,9 +210,7 @@ configure_cluster(const struct node_run *r)
 
 	if (s.conn == NULL)
 		return fail(MTM_EXIT_CONNECT, "could not connect to %s: %s", s.who, error);
-	for (int64_t until = clock_ms() + r->timeout_s * 1000LL; clock_ms() < until && !process_interrupted; sleep_ms(POLL_MS))
-		if (connection_value(s.conn, "SELECT 1 FROM mtm.status() WHERE status = 'online'", 0, PEER_ANSWER_MS) != NULL)
-			break;
+	(void) connection_wait(s.conn, "SELECT nullif(status, 'online') FROM mtm.status()", r->timeout_s * 1000);
 	rc = r->choices.consistency != NULL ? server_execute(&s, set_consistency_sql(r->choices.consistency)) : MTM_EXIT_OK;
 	if (rc == MTM_EXIT_OK && !password_separate_links(r, &s))
 		rc = MTM_EXIT_CONFIG;

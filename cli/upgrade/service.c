@@ -21,7 +21,7 @@
 #define ASK_MS		500
 #define SETTLE_MS	5000
 
-/* As the node itself reports it now; "out" if it is not online */
+/* As the node itself reports it now; "unknown" if it is not online */
 static const char *
 ask_service(const struct drain *d, int id)
 {
@@ -29,7 +29,7 @@ ask_service(const struct drain *d, int id)
 	const char *service = conn ? connection_value(conn, "SELECT service FROM mtm.status() WHERE status = 'online'", 0, d->view.timeout_ms) : NULL;
 
 	PQfinish(conn);
-	return service ? service : "out";
+	return service ? service : "unknown";
 }
 
 /*
@@ -51,7 +51,7 @@ check_others(const struct drain *d)
 		const char *service = id == d->node->id ? "out" : ask_service(d, id);
 
 		served |= strcmp(service, "active") == 0;
-		if (strcmp(service, "out") == 0)
+		if (strcmp(service, "out") == 0 || strcmp(service, "unknown") == 0)
 			status.online &= ~(1U << id);
 	}
 	if (served && (status.eventual || count_nodes(status.online) >= majority_of(count_nodes(status.configured))))
@@ -92,6 +92,8 @@ put_back(const struct upgrade *u, struct drain *d)
 	for (int64_t deadline = clock_ms() + SETTLE_MS; clock_ms() < deadline; sleep_ms(ASK_MS))
 		if (strcmp(ask_service(d, u->node), "active") == 0)
 			return drain_proxies_ready(d);
+	if (strcmp(ask_service(d, u->node), "unknown") == 0)
+		return fail(MTM_EXIT_TIMEOUT, "node %1$d is not online; when it is, run \"mtm node undrain %1$d\"", u->node);
 	progress("node %d gets no clients while most of the cluster runs another version", u->node);
 	return MTM_EXIT_OK;
 }

@@ -112,6 +112,21 @@ ok(poll_until(sub { my ($code, $text) = mtm('standby', 'verify', '--dir', $first
 run_as_server('chmod', '700', $archive);
 ok(poll_until(sub { write_segments(1); my ($code) = mtm('standby', 'verify', '--dir', $first); $code == 0 }), 'and its recovery');
 
+# --- a problem of the primary is no reason to erase the standby ------------
+
+my $inode = (stat "$first/global/pg_control")[1];
+psql_ok($local, 'ALTER TABLE mtm_standby.probe ADD CONSTRAINT never CHECK (false) NOT VALID');
+like((mtm('standby', 'rejoin', '--dir', $first))[1], qr/does not follow yet: the probe row could not be written.*has kept its data/s, 'rejoin fails');
+is((stat "$first/global/pg_control")[1], $inode, 'and the standby has the same files');
+psql_ok($local, 'ALTER TABLE mtm_standby.probe DROP CONSTRAINT never');
+unlike(mtm_ok('rejoin again', 'standby', 'rejoin', '--dir', $first), qr/new copy/, 'without a new copy');
+
+# --- a primary that turns the command away is still a primary -------------
+
+psql_ok("$local dbname=template1", 'ALTER DATABASE postgres ALLOW_CONNECTIONS false');
+mtm_is('no promotion', 6, qr/not currently accepting connections.*the primary is still running/s, 'standby', 'promote', '--dir', $first);
+psql_ok("$local dbname=template1", 'ALTER DATABASE postgres ALLOW_CONNECTIONS true');
+
 # --- Debian's layout: the configuration is not in the data directory -----
 
 my $etc = "$dir/etc";

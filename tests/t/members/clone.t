@@ -49,7 +49,11 @@ for my $mode (qw(synchronous eventual))
 	mtm_is("$mode: another directory", 6, qr/is not a snapshot/, clone("$top/archive"));
 	run_as_server('sh', '-ec', "mv $dir/pg_wal $top/wal; ln -s $node/pg_wal $dir/pg_wal");
 	mtm_is("$mode: a link to the node's files", 6, qr/pg_wal leads to the files of the server/, clone($dir));
-	run_as_server('sh', '-ec', "rm $dir/pg_wal; mv $top/wal $dir/pg_wal");
+	run_as_server('rm', "$dir/postmaster.opts");
+	mtm_is("$mode: whichever way the node was started", 6, qr/pg_wal leads to the files of the server/, clone($dir));
+	run_as_server('mv', "$dir/postmaster.pid", $top);
+	mtm_is("$mode: a link, and no trace of the original", 6, qr/pg_wal is a symbolic link.*--force/s, clone($dir));
+	run_as_server('sh', '-ec', "mv $top/postmaster.pid $dir; cp $node/postmaster.opts $dir; rm $dir/pg_wal; mv $top/wal $dir/pg_wal");
 
 	my $logged = length $c->log(2);
 	mtm_is("$mode: a port that is in use", 2, qr/port $c->{port} is in use/, map { $_ eq $port ? $c->{port} : $_ } clone($dir));
