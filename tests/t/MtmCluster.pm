@@ -232,6 +232,12 @@ sub _await_writer
 		return join(' ', map { /^writer_nodes,node(\d+),(?:[^,]*,){15}UP/ } <$admin>) eq $node;
 	}) or timed_out("HAProxy does not take node $node for the writer");
 	$self->_tell_pgbouncer('RECONNECT');
+	# After a login that failed while there was no writer, or that RECONNECT has aborted, PgBouncer rejects clients for a second.
+	for my $front (qw(writer any))
+	{
+		poll_until(sub { (run_program(pg_program('psql'), '-Xq', '-d', $self->proxy_uri($front), '-c', 'SELECT'))[0] == 0 })
+			or timed_out("PgBouncer does not connect to \"$front\"");
+	}
 	return;
 }
 
