@@ -75,6 +75,10 @@ for my $role (qw(postgres watcher clerk))
 ok(-e $c->data_directory(2) . '/pg_wal/' . $c->query(2, "SET ROLE $_; SELECT pg_walfile_name(pg_current_wal_lsn())"), "role $_ gets the name of a real WAL file")
   for qw(postgres saver loader);
 like(($c->try(2, "SELECT pg_walfile_name('$created')"))[1], qr/^22023: .*multimaster.cluster_positions/, 'a position is in no WAL file');
+my $lag = "PREPARE lag (pg_lsn) AS SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), \$1); EXECUTE lag('$created')";
+like(($c->try(2, $_))[1], qr/^22023: .*multimaster.cluster_positions/, 'a position that the planner cannot see is not subtracted from an LSN')
+  for $lag, "SELECT pg_current_wal_lsn() - noted::pg_lsn FROM unnest(ARRAY['$created']) noted";
+like($c->query(2, "SET multimaster.cluster_positions = on; $lag"), qr/^\d+$/m, 'with the setting, the lag is not negative');
 my $confirmed = "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = 'main'";
 is($loader{3}->query($confirmed), $created, "the view has the slot's position");
 is($loader{3}->query('SELECT max(pg_current_wal_lsn() - restart_lsn) < 2^32 FROM pg_replication_slots'), 't', 'no row has the other kind');

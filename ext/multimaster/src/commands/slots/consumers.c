@@ -9,7 +9,7 @@
  *
  * - A session that is known to be a consumer sees positions.
  * - A session that is taking a backup sees LSNs, and so does a statement that computes with WAL locations.  The planner hook
- *	 recognizes such a statement, and marks its function calls.
+ *	 recognizes such a statement, and marks its function calls.  If it then subtracts a position from an LSN, it gets an error.
  * - A role for monitoring or backups sees LSNs in the views.  If it asks for nothing but the current location, it gets an error.
  * - All others see positions.
  *
@@ -226,6 +226,23 @@ mtm_show_wal_file(FunctionCallInfo fcinfo, PGFunction original)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("%X/%X is a cluster position (see multimaster.cluster_positions), and not in any WAL file", LSN_FORMAT_ARGS(PG_GETARG_LSN(0))),
+				 errhint(SETTING_HINT)));
+	return original(fcinfo);
+}
+
+/* The planner cannot see a position in a parameter or a column, so such a statement was shown LSNs.  Tools subtract 0/0 to get a number. */
+Datum
+mtm_show_distance(FunctionCallInfo fcinfo, PGFunction original)
+{
+	const XLogRecPtr lower = Min(PG_GETARG_LSN(0), PG_GETARG_LSN(1));
+	const XLogRecPtr higher = Max(PG_GETARG_LSN(0), PG_GETARG_LSN(1));
+
+	if (IS_POSITION(higher) && !IS_POSITION(lower) && !XLogRecPtrIsInvalid(lower) && !XLogRecPtrIsInvalid(shown_lsn) &&
+		mtm_positions_are_enabled() && mtm_slots_in_database() && !mtm_is_consumer())
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("cannot compute the distance between LSN %X/%X and cluster position %X/%X (see multimaster.cluster_positions)",
+						LSN_FORMAT_ARGS(lower), LSN_FORMAT_ARGS(higher)),
 				 errhint(SETTING_HINT)));
 	return original(fcinfo);
 }

@@ -253,6 +253,8 @@ call_wrapper(FunctionCallInfo fcinfo, Wrapper wrapper, PGFunction original)
 	X(F_PG_CURRENT_WAL_INSERT_LSN, mtm_show_current_location) \
 	X(F_PG_WALFILE_NAME, mtm_show_wal_file) \
 	X(F_PG_WALFILE_NAME_OFFSET, mtm_show_wal_file) \
+	X(F_PG_LSN_MI, mtm_show_distance) \
+	X(F_PG_WAL_LSN_DIFF, mtm_show_distance) \
 	X(F_AGE_XID, mtm_tool_xid_age) \
 	X(F_PG_GET_REPLICATION_SLOTS, mtm_slots_show_slots) \
 	X(F_PG_STAT_GET_WAL_SENDERS, mtm_slots_show_senders) \

@@ -215,6 +215,8 @@ extern MtmShown mtm_shown_to(FunctionCallInfo fcinfo);
 /* In place of pg_current_wal_lsn() and its variants, and of the functions that name a WAL file */
 extern Datum mtm_show_current_location(FunctionCallInfo fcinfo, PGFunction original);
 extern Datum mtm_show_wal_file(FunctionCallInfo fcinfo, PGFunction original);
+/* In place of the two functions that subtract locations */
+extern Datum mtm_show_distance(FunctionCallInfo fcinfo, PGFunction original);
 /* Has the session just been shown this as the end of the WAL?  Then it is not an LSN of another node. */
 extern bool mtm_lsn_was_shown(XLogRecPtr lsn);
 
