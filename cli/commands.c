@@ -162,6 +162,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_BACKUP_EVERY] = {"every", 0, "HOURS", .help = "time between backups (default: 24)"},
 	[OPT_BACKUP_FULL] = {"full", 0, .help = "take a full backup"},
 	[OPT_BACKUP_CLUSTER] = {"cluster", 0, "ID", .help = "a cluster in the repository: the eight characters after \"mtm-\" in its stanzas"},
+	[OPT_STANZA] = {"stanza", 0, "NAME", .help = "use this stanza's backups, for example because a file of the best one is damaged"},
 	[OPT_SCRATCH] = {"scratch", 0, .help = "create an isolated server to copy data from, instead of a cluster"},
 	[OPT_BESIDE_CLUSTER] = {"allow-online", 0, .help = "continue even if the old cluster may still accept writes"},
 	[OPT_ALLOW_INCOMPLETE] = {"allow-incomplete", 0, .help = "continue even if the result may not be the state at that time"},

@@ -45,7 +45,7 @@ const struct command backup_commands[] = {
 		"node may have been down then, or if a stanza without a backup went on later.",
 		.example = "mtm backup find \"2026-12-30 12:00:00+01\"",
 		.arguments = {{"TIME", ARG_WORD, .help = "date and time, with the offset from UTC, or \"latest\""}},
-		.options = {OPT_BACKUP_CLUSTER, OPT_PGBIN, OPT_FORMAT, OPT_JSON, OPT_HELP},
+		.options = {OPT_BACKUP_CLUSTER, OPT_STANZA, OPT_PGBIN, OPT_FORMAT, OPT_JSON, OPT_HELP},
 		.run = run_backup_find,
 	},
 	{
@@ -58,7 +58,7 @@ const struct command backup_commands[] = {
 		.example = "mtm backup restore latest --dir /srv/new --host 10.0.0.1",
 		.arguments = {{"TIME", ARG_WORD, .help = "date and time, with the offset from UTC, or \"latest\""}},
 		.options = {OPT_DIR, OPT_NODE_HOST, OPT_SCRATCH, OPT_STANDBY_PORT, OPT_LISTEN, OPT_NODES_FROM, OPT_CERT, OPT_KEY, OPT_CA, OPT_BACKUP_CLUSTER,
-			OPT_BESIDE_CLUSTER, OPT_ALLOW_INCOMPLETE, OPT_PGBIN, OPT_DRY_RUN, OPT_YES, OPT_HELP},
+			OPT_STANZA, OPT_BESIDE_CLUSTER, OPT_ALLOW_INCOMPLETE, OPT_PGBIN, OPT_DRY_RUN, OPT_YES, OPT_HELP},
 		.run = run_backup_restore,
 	},
 	{

@@ -64,6 +64,7 @@ struct backup
 	long long	finished;		/* of the last success */
 	const char *ancestors;		/* see repository.h */
 	const char *annotations;	/* as options of pgBackRest */
+	bool		damaged;		/* a new backup has pages with wrong checksums */
 	bool		dropped_wal;	/* pgBackRest has just reported success only because of archive-push-queue-max */
 };
 
@@ -358,6 +359,9 @@ take_backups(struct backup *b, bool want_full)
 		else
 			progress("stanza %s has a new %s backup in repository %d", b->stanza, full ? "full" : "differential", s->repo);
 	}
+	/* For pgBackRest, a wrong page checksum is only a warning. */
+	for (s = error ? NULL : repository_stanzas(b->stanza, &unreadable); s != NULL; s = s->next)
+		b->damaged |= json_is_true(json_object_get(json_array_get(s->backups, json_array_size(s->backups) - 1), "error"));
 	return error;
 }
 
@@ -451,6 +455,13 @@ run_backup_run(const struct invocation *inv)
 		return fail(MTM_EXIT_CONFIG, "could not back up %s to stanza %s: %s", b.dir, b.stanza, error);
 	}
 	b.finished = time(NULL);
+	if (b.damaged)
+	{
+		(void) write_record(&b, "damaged");
+		fail(MTM_EXIT_DEGRADED, "the backup of %s has pages with wrong checksums", b.dir);
+		hint("Rebuild this node from another one. \"pgbackrest --stanza=%s --set=BACKUP info\" lists the files.", b.stanza);
+		return MTM_EXIT_DEGRADED;
+	}
 	(void) expire(NULL, &b);
 	return write_record(&b, "done") ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }

@@ -467,7 +467,7 @@ search_cluster(struct search *s, const char *cluster)
 			continue;
 		examined |= UINT64_C(1) << (c->stanza->node % 64);
 		witnessed |= c->reaches && !c->restarted && !stops_in_backlog(c);
-		if (is_better(c, &best))
+		if ((s->only == NULL || strcmp(s->only, c->stanza->name) == 0) && is_better(c, &best))
 			best = *c;
 	}
 	if (best.label == NULL)
@@ -499,6 +499,7 @@ backup_search(const struct invocation *inv, struct search *s)
 	struct candidate **end = &s->found;
 
 	s->pgbin = option_text(inv, OPT_PGBIN, NULL);
+	s->only = option_text(inv, OPT_STANZA, NULL);
 	s->is_latest = strcmp(time, "latest") == 0;
 	if (!target_time_parse(s->is_latest ? "9999-01-01 00:00:00+00" : time, &s->target_us))
 		return fail(MTM_EXIT_USAGE, "\"%s\" is not \"latest\" or a time with an offset from UTC, such as \"2026-12-30 12:00:00+01\"", time);
@@ -521,7 +522,7 @@ backup_search(const struct invocation *inv, struct search *s)
 	if (s->found != NULL)
 		return MTM_EXIT_OK;
 	return s->incomplete ? fail(MTM_EXIT_CONFIG, "could not read the repository; it may well contain a suitable backup") :
-		fail(MTM_EXIT_CONFIG, "the repository has no backup that can be restored to \"%s\"; see \"pgbackrest info\"", time);
+		fail(MTM_EXIT_CONFIG, "%s has no backup that can be restored to \"%s\"; see \"pgbackrest info\"", s->only ? "that stanza" : "the repository", time);
 }
 
 bool
@@ -530,7 +531,8 @@ backup_is_exact(const struct search *s, const struct candidate *c)
 	const bool	ends_early = !c->reaches && !s->is_latest;
 
 	if (c->older)
-		warning("stanza %s restores an older state, because later transactions are archived only after a gap", c->stanza->name);
+		warning("stanza %s restores an older state, because later transactions are archived only after a gap%s", c->stanza->name,
+				s->only ? " or in other stanzas" : "");
 	else if (ends_early)
 		warning("stanza %s has no transaction after that time, so it restores all that was archived", c->stanza->name);
 	if (c->damaged)

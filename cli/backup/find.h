@@ -55,6 +55,7 @@ struct search
 	time_t		seconds;		/* the same, rounded down */
 	bool		is_latest;
 	const char *pgbin;			/* or NULL */
+	const char *only;			/* the stanza to choose, or NULL; the others are still compared with it */
 	bool		failed;			/* the current stanza cannot be read */
 	bool		incomplete;		/* some stanza could not, and a message has named it */
 	struct stanza *stanzas;

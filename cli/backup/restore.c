@@ -29,6 +29,8 @@ load_unfinished(struct restore *r)
 	r->record = file_read(IN_WORK(r, "record"), true);
 	if (r->record == NULL || strstr(r->record, request) == NULL || NOTED(r, "done") != NULL)
 		return false;
+	if (option_given(r->inv, OPT_STANZA) && strstr(r->record, text_format("--stanza=%s ", r->inv->option[OPT_STANZA])) == NULL)
+		return false;
 
 	/* pgBackRest writes pg_control last, so with it and without backup_label, this is not our unfinished copy */
 	return NOTED(r, "isolated") != NULL || !path_exists(IN_DATA(r, "global/pg_control")) || path_exists(IN_DATA(r, "backup_label"));
@@ -58,7 +60,8 @@ restore_as_owner(void *arg)
 	if (r->s.pgbin == NULL || (directory_is_empty(r->s.dir) && !path_remove(IN_WORK(r, ""))))
 		return MTM_EXIT_CONFIG;
 	if ((rc = restore_run_steps(r)) != MTM_EXIT_OK)
-		hint("Remove the cause, and run \"mtm backup restore\" again to continue.");
+		hint("Remove the cause, and run \"mtm backup restore\" again to continue. If a file in the repository is damaged, "
+			 "restore into an empty directory with --stanza and another node's stanza.");
 	return rc;
 }
 

@@ -9,7 +9,7 @@
  *
  * The command can be repeated, because it keeps a record in DIR.mtm/restore.  The plan writes the keys time,
  * scratch, cluster, major, source and set, and lsn and target for where recovery stops, the latter by the node's clock.
- * The steps add copied, isolated, login and done when they
+ * If it runs to the end of the archive, last has the LSN of the last commit instead.  The steps add copied, isolated, login and done when they
  * finish, and debian and eventual for what they find.  A function that returns false has printed an error.
  *
  *-------------------------------------------------------------------------

@@ -122,6 +122,8 @@ describe(struct restore *r, const struct candidate *c)
 	if (c->reaches)
 		r->record = text_format("%starget = %s\nlsn = %X/%X\n", r->record, target_time_text(c->stop.local_us - 1),
 								(unsigned) (c->stop.lsn >> 32), (unsigned) c->stop.lsn);
+	else
+		r->record = text_format("%slast = %X/%X\n", r->record, (unsigned) (c->last.lsn >> 32), (unsigned) c->last.lsn);
 	return backup != NULL;
 }
 

@@ -170,6 +170,23 @@ examine_members(struct restore *r, const struct server *home, const char *identi
 	return rc == MTM_EXIT_OK ? prepare_login(r, home, members) : rc;
 }
 
+/* Without a target, PostgreSQL takes a missing or damaged WAL file for the end.  The new timeline's history has where that was. */
+static enum mtm_exit
+check_end_reached(const struct restore *r, PGconn *conn)
+{
+	const char *reached;
+
+	if (NOTED(r, "last") == NULL || option_overrides(r->inv, OPT_ALLOW_INCOMPLETE))
+		return MTM_EXIT_OK;
+	reached = connection_value(conn, text_format("SELECT substring(pg_read_file('pg_wal/' || max(name)) FROM '([0-9A-F]+/[0-9A-F]+)[^/]*$')::pg_lsn > '%s'"
+												 " FROM pg_ls_dir('pg_wal') name WHERE name LIKE '%%.history'", NOTED(r, "last")), 0, STANDBY_ANSWER_MS);
+	if (reached != NULL && reached[0] == 't')
+		return MTM_EXIT_OK;
+	fail(MTM_EXIT_REFUSED, "recovery has ended before the last commit, at %s: a WAL file is missing or damaged; see %s", NOTED(r, "last"), r->s.log);
+	hint("Stop the server in %s, and restore into an empty directory, or accept this state with --allow-incomplete.", r->s.dir);
+	return MTM_EXIT_REFUSED;
+}
+
 /* Continues on the recovered server, while it is still isolated */
 static enum mtm_exit
 examine(struct restore *r)
@@ -178,16 +195,17 @@ examine(struct restore *r)
 	const char *database = text_line_value(identity, "database");
 	const char *error = "it is not the copy of a node";
 	struct server home = {NULL, "the restored server"};
-	enum mtm_exit rc = MTM_EXIT_OK;
+	enum mtm_exit rc;
 
 	if (database != NULL)
 		home.conn = connection_open(text_format("host='%s' port=%s dbname=%s", r->s.side, pid_file_line(r->s.dir, PORT_LINE),
 												conninfo_value(database)), STANDBY_ANSWER_MS, &error);
 	if (home.conn == NULL)
 		return fail(MTM_EXIT_CONNECT, "could not connect to the restored server (PGUSER names the superuser): %s", error);
-	if (r->scratch)
+	rc = check_end_reached(r, home.conn);
+	if (rc == MTM_EXIT_OK && r->scratch)
 		explain_scratch(r, home.conn);
-	else if ((rc = successor_prepare(&home)) == MTM_EXIT_OK)
+	else if (rc == MTM_EXIT_OK && (rc = successor_prepare(&home)) == MTM_EXIT_OK)
 		rc = examine_members(r, &home, identity);
 	PQfinish(home.conn);
 	return rc;

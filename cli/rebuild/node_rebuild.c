@@ -508,13 +508,14 @@ check_others(const struct rebuild *r, const struct primary *p)
 static enum mtm_exit
 check_source_intact(const struct primary *p)
 {
-	const char *damaged = primary_value(p, "SELECT coalesce(string_agg(coalesce(quote_ident(datname), 'the shared catalogs'), ', '), '')"
+	const char *damaged = primary_value(p, "SELECT concat_ws(', ', string_agg(coalesce(quote_ident(datname), 'the shared catalogs'), ', '),"
+										" CASE WHEN pg_read_file('" BACKUP_RECORD "', 0, 1024, true) ~ 'state = damaged' THEN 'its last backup' END)"
 										" FROM pg_stat_database WHERE checksum_failures > 0");
 
 	if (damaged == NULL || damaged[0] == '\0')
 		return damaged ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 	fail(MTM_EXIT_REFUSED, "node %d has found damaged pages in %s", p->node_id, printable(damaged));
-	hint("Specify another node with --from. If the damage has been repaired, call pg_stat_reset() in those databases, and retry.");
+	hint("Specify another node with --from. If the damage has been repaired, call pg_stat_reset() in those databases or take a new backup, and retry.");
 	return MTM_EXIT_REFUSED;
 }
 
@@ -589,12 +590,23 @@ static enum mtm_exit
 resume(struct rebuild *r, const struct primary *p)
 {
 	const char *ours = primary_value(p, "SELECT cluster_id FROM mtm.status()");
+	const char *joined = text_line_value(former_identity(r), "cluster");
+	const char *word = r->inv->argument[0];
+	int			number;
 
 	if (ours == NULL)
 		return MTM_EXIT_CONNECT;
-	if (r->cluster != NULL && strcmp(r->cluster, ours) != 0 && (member_value(r, p, "id") != NULL || connection_query_failed()))
-		return fail(MTM_EXIT_REFUSED, "the rebuild of node %d began in cluster %s, but --from points to cluster %s, which has a different node %d",
-					r->number, r->cluster, ours, r->number);
+	if (word != NULL && !text_to_int(word, r->number, r->number, &number))
+		return fail(MTM_EXIT_REFUSED, "%s has an unfinished rebuild of node %d, not %s", r->s.dir, r->number, word);
+	/* A forced quorum changes the cluster's ID, also in the file of a node that has joined by then. */
+	if (r->cluster != NULL && strcmp(r->cluster, ours) != 0 && (joined == NULL || strcmp(joined, ours) != 0))
+	{
+		if (member_value(r, p, "id") != NULL)
+			return fail(MTM_EXIT_REFUSED, "the rebuild of node %d began in cluster %s, but --from points to cluster %s, which has a different node %d",
+						r->number, r->cluster, ours, r->number);
+		if (connection_query_failed())
+			return MTM_EXIT_CONNECT;
+	}
 	r->cluster = ours;
 	progress("resuming the rebuild of node %d at step \"%s\"", r->number, r->step);
 	return MTM_EXIT_OK;

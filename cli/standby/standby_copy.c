@@ -110,6 +110,8 @@ standby_copy(const struct standby *s, const struct primary *p, const char *targe
 			primary_end_senders(s, p);
 		fail(process_interrupted ? MTM_EXIT_TIMEOUT : MTM_EXIT_CONFIG, "pg_basebackup failed%s: %s",
 			 process_interrupted ? " (interrupted)" : "", file_tail(output, 5));
+		if (strstr(file_tail(output, 5), "checksum") != NULL)
+			hint("The source has a damaged page. If it is a node, specify another node with --from.");
 		return process_interrupted ? MTM_EXIT_TIMEOUT : MTM_EXIT_CONFIG;
 	}
 	unlink(output);

@@ -127,10 +127,10 @@ has_checksum_failures(Oid database)
 }
 
 static void
-review_checksums(void)
+review_checksums(const MtmBackup *backup)
 {
 	List	   *databases = mtm_db_list();
-	bool		found = has_checksum_failures(InvalidOid);
+	bool		found = backup->damaged || has_checksum_failures(InvalidOid);
 	ListCell   *lc;
 
 	foreach(lc, databases)
@@ -159,7 +159,7 @@ mtm_resources_poll(void)
 	{
 		due_ms = mtm_lease_clock_ms() + PERIOD_MS;
 		unanswered++;
-		review_checksums();
+		review_checksums(&found.backup);
 		if (!sampling)
 			start_sample();
 	}

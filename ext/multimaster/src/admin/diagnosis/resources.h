@@ -55,6 +55,7 @@ typedef struct MtmBackup
 	pg_time_t	finished;		/* the last success, or 0 */
 	bool		running;
 	bool		failed;			/* if also running: for too long */
+	bool		damaged;		/* it has failed because of wrong page checksums */
 	bool		overdue;
 } MtmBackup;
 

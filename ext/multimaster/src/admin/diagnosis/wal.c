@@ -125,6 +125,7 @@ mtm_backup_assess(MtmBackup *backup, const char *record)
 	backup->finished = mtm_backup_time(record, "finished");
 	backup->running = state != NULL && strcmp(state, "running") == 0;
 	backup->failed = backup->running ? now - mtm_backup_time(record, "started") > SECS_PER_DAY : state != NULL && strcmp(state, "done") != 0;
+	backup->damaged = state != NULL && strcmp(state, "damaged") == 0;
 	backup->overdue = now - SECS_PER_DAY > (backup->finished != 0 ? backup->finished + mtm_backup_interval() : backup->expected_since);
 }
 
@@ -139,7 +140,8 @@ diagnose_backup(Findings *f)
 		mtm_backup_assess(backup, mtm_backups_are_automatic() ? mtm_read_text_file(MTM_BACKUP_RECORD) : NULL);
 	if (backup->failed)
 		mtm_problem(f, "backup_fails", MTM_RISK, f->my_id, "The last backup of node %d %s.", f->my_id,
-					backup->running ? "has not finished within a day" : "failed")->remedy = remedy;
+					backup->running ? "has not finished within a day" : backup->damaged ? "has pages with wrong checksums" : "failed")->remedy =
+			backup->damaged ? psprintf("Rebuild it from another node: mtm node rebuild %d --allow-online --dir DIR --from CONNINFO", f->my_id) : remedy;
 	if (backup->overdue)
 		mtm_problem(f, "backup_old", MTM_RISK, f->my_id, "Node %d has not completed a backup for %d hours.", f->my_id,
 					(int) ((time(NULL) - (backup->finished != 0 ? backup->finished : backup->expected_since)) / SECS_PER_HOUR))->remedy = remedy;
