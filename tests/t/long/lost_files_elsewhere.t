@@ -93,7 +93,11 @@ $c->start(3);
 poll_until(sub { $c->home->query(1, 'SELECT quarantined FROM mtm.divergence() WHERE id = 3') eq 't' }) or timed_out('node 3 is not quarantined');
 like(($c->home->try(1, "SELECT mtm.add_node('host=127.0.0.1 port=$port')"))[1], qr/copied from node 3, which is quarantined/,
 	'the copy of a quarantined node cannot join');
+shell($data, "cp pg_multimaster/divergence $dir/pg_multimaster");
 mtm_ok('node 3 is found equal', qw(node resume 3 -d), $c->home->uri(1));
+poll_until(sub { $c->home->query(1, 'SELECT quarantined FROM mtm.divergence() WHERE id = 3') eq 'f' }) or timed_out('node 3 stays quarantined');
+like(($c->home->try(1, "SELECT mtm.add_node('host=127.0.0.1 port=$port')"))[1], qr/copied from node 3 while that was quarantined/,
+	'nor can one that was taken during the quarantine');
 
 shell($dir, ': >pg_multimaster/copied_from');
 $c->stop(3);
@@ -102,6 +106,12 @@ pg_ctl('restart');
 mtm_is('after that restart, it asks the other nodes', 6, qr/node 1 is still running/, qw(standby promote --dir), $dir);
 $c->start(3);
 $c->wait_online or timed_out('node 3 is not back');
+
+pg_ctl('stop');
+shell($dir, 'rm pg_logical/replorigin_checkpoint');
+pg_ctl('start');
+like(($c->home->try(1, "SELECT mtm.add_node('host=127.0.0.1 port=$port')"))[1], qr/position in the log was lost/,
+	'a copy that has lost its position cannot join');
 
 pg_ctl('promote');
 for my $damage (': >copied_from', 'rm copied_from')

@@ -50,6 +50,7 @@ $c->query(1, "UPDATE ledger SET v = 'a' WHERE id = 1");
 my ($former) = slurp($epoch_file) =~ /^(\d+)/;
 mtm_ok('a rebuild', rebuild_from(2));
 cmp_ok((slurp($epoch_file) =~ /(\d+) \d+\n\z/)[0], '>', $former, 'the new data directory begins above the epochs of the old one');
+ok(poll_until(sub { slurp("$dir{1}/pg_logical/multimaster_node") =~ /^has_files = 1$/m }), 'its mark would not pass for the node file of a first start');
 is(($c->try(1, "UPDATE ledger SET v = 'b' WHERE id = 1"))[1], '', 'it commits');
 
 # --- node 1 is now a copy of node 2, where a page goes bad ---

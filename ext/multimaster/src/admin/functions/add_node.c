@@ -261,16 +261,29 @@ check_cleanup_differs(const Newcomer *a, MtmRemote *conn, const char *who)
 static void
 check_source(const Newcomer *a, const MtmMemberStatus *members, bool archives)
 {
-	const char *id = mtm_find_text_value(ask(a, "SELECT pg_catalog.pg_read_file('" MTM_COPIED_FILE "')"), "node_id");
+	const char *file = ask(a, "SELECT pg_catalog.pg_read_file('" MTM_COPIED_FILE "')");
+	const char *id = mtm_find_text_value(file, "node_id");
 	const int	source = id ? atoi(id) : 0;
 	const bool	is_known = source >= 1 && source <= MTM_MAX_NODES;
 
+	if (mtm_find_text_value(file, "lost_position") != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_DATA_CORRUPTED),
+				 errmsg("the new node's position in the log was lost with file \"%s\"", MTM_ORIGINS_FILE),
+				 errhint("Make a new standby.")));
 	if (is_known && members[source].id != 0 && members[source].figures.divergence.quarantined)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the new node was copied from node %d, which is quarantined", source),
 				 errdetail("Its data might differ from that of the other nodes."),
 				 errhint("Repair and resume node %d first, or copy another node.", source)));
+	/* That node may have been rebuilt or dropped since. */
+	if (is_true(a, "coalesce(pg_catalog.pg_read_file('" MTM_DIRECTORY "/divergence', 0, 1024, true) ~ 'quarantined = 1', false)"))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("the new node was copied from node %d while that was quarantined", source),
+				 errdetail("Its data might differ from that of the other nodes."),
+				 errhint("Make a new standby.")));
 	if (archives && (!is_known || !mtm_member_is_online(&members[source])))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -656,7 +669,7 @@ mtm_node_join(PG_FUNCTION_ARGS)
 	config.base_index = (uint64) PG_GETARG_INT64(3);
 	config.base_term = (uint64) PG_GETARG_INT64(4);
 	config.joining = true;
-	config.has_files = config.lost_position = false;
+	config.has_files = false;
 	if (config.node_id < 1 || config.node_id > MTM_MAX_NODES ||
 		mtm_config_parse(config.config, config.config_len, members) < 1)
 		ereport(ERROR,

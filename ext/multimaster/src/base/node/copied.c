@@ -124,6 +124,9 @@ mtm_copied_check(void)
 	may_be_read_only = file_exists(MTM_COPIED_FILE);
 	if (sign != NULL && may_be_read_only && read_only_value() == NULL)
 		set_read_only("on");
+	/* as in mtm_node_file_check_position() */
+	if (may_be_read_only && !file_exists(MTM_ORIGINS_FILE))
+		mtm_write_text_file(MTM_COPIED_FILE, psprintf("%slost_position = 1\n", mtm_read_text_file(MTM_COPIED_FILE)));
 }
 
 bool

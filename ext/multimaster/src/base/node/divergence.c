@@ -220,6 +220,8 @@ mtm_divergence_load(int node_id, uint64 copied_upto, bool has_file)
 				 errmsg("file \"%s\" is missing, damaged, or was written by a later release", STATE_FILE),
 				 errdetail("This node is quarantined until it has been compared with the others.")));
 		state = (State) {.told.quarantined = true};
+		if (text == NULL)
+			write_file(node_id, &state);
 	}
 	SpinLockAcquire(&shared->mutex);
 	shared->state = state;

@@ -227,6 +227,7 @@ mtm_node_file_save(const MtmNodeConfig *config)
 {
 	StringInfoData text;
 	char	   *hex = palloc(config->config_len * 2 + 1);
+	const char *marked = mtm_find_text_value(mtm_read_text_file(MTM_MARK_FILE), "node_id");
 
 	Assert(!(config->joining && config->has_files));
 	if (MakePGDirectory(MTM_DIRECTORY) < 0 && errno != EEXIST)
@@ -258,6 +259,9 @@ mtm_node_file_save(const MtmNodeConfig *config)
 		appendStringInfo(&text, "ended = %s\n", config->ended);
 	appendStringInfo(&text, "members = %s\n", hex);
 	mtm_write_text_file(MTM_NODE_FILE, text.data);
+	/* Somebody may put the mark in the place of a lost node file, which must not make it a first start. */
+	if (marked != NULL && atoi(marked) == config->node_id)
+		mtm_write_text_file(MTM_MARK_FILE, text.data);
 }
 
 void

@@ -174,7 +174,7 @@ end_with_members(struct log_store *from, struct log_store *to, const MtmRenewal 
 static const char *
 make_log(MtmNodeConfig *node, const MtmRenewal *r)
 {
-	struct log_options old = {.cluster = node->cluster};
+	struct log_options old = {.cluster = node->cluster,.must_exist = node->has_files};
 	struct log_options new = {.cluster = mtm_uuid_low64(r->cluster)};
 	struct log_error error;
 	struct log_store *from;

@@ -692,8 +692,8 @@ open_store(void)
 	misfit = mtm_database_open(&node, store, &applied);
 	if (misfit)
 	{
-		stop_consensus(psprintf("%s; if the database or directory \"%s\" was restored without the other, rebuild needed",
-								misfit, MTM_DIRECTORY));
+		stop_consensus(psprintf("%s; %srebuild needed", misfit,
+								node.lost_position ? "" : "if the database or directory \"" MTM_DIRECTORY "\" was restored without the other, "));
 		return;
 	}
 	mtm_node_file_note_files(&node);
