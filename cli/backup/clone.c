@@ -24,7 +24,7 @@
 #include "../standby/data_directory.h"
 #include "restore.h"
 
-/* Where the server was last started, or NULL if it was stopped and had not been given an absolute path */
+/* Where the server was last started, or NULL if it was stopped and had not been given the absolute path of its data */
 static const char *
 original_directory(const struct restore *r)
 {
@@ -33,7 +33,11 @@ original_directory(const struct restore *r)
 
 	if (pid_file_line(r->s.dir, DATA_DIR_LINE)[0] == '/')
 		return pid_file_line(r->s.dir, DATA_DIR_LINE);
-	return option ? text_format("%.*s", (int) strcspn(option + 6, "\""), option + 6) : NULL;
+	if (option == NULL)
+		return NULL;
+	option = text_format("%.*s", (int) strcspn(option + 6, "\""), option + 6);
+	/* On Debian, it can name the directory of the configuration. */
+	return path_exists(option) && !path_exists(text_format("%s/PG_VERSION", option)) ? NULL : option;
 }
 
 static bool

@@ -281,6 +281,8 @@ check_use(const char *data_dir)
 {
 	const char *used = server_setting(data_dir, "ssl_cert_file");
 
+	if (used == NULL && path_exists(in_dir(data_dir, "postmaster", ".opts")))
+		warning("could not read the server's settings; check that its ssl_cert_file is \"server.crt\"");
 	if (used == NULL || strcmp(used, "server.crt") == 0 || strcmp(used, in_dir(data_dir, "server", ".crt")) == 0)
 		return MTM_EXIT_OK;
 	fail(MTM_EXIT_CONFIG, "the server does not use the installed files: its ssl_cert_file is \"%s\"", used);

@@ -200,6 +200,8 @@ make_plan(const struct invocation *inv, struct plan *p)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	others = connection_value(p->home->conn, OTHER_LEVELS, 0, p->timeout_ms);
+	if (connection_query_failed())
+		return fail(MTM_EXIT_CONNECT, "could not read the consistency levels: %s", result_error(NULL, p->home->conn));
 	p->sets_level = others != NULL;
 	if (p->sets_level)
 		add_step(p, "consistency", text_format("set the level " STANDARD_LEVEL " in %s", others));

@@ -479,19 +479,25 @@ cluster_connect_relayed(PGconn *conn, int id, int timeout_ms)
 	return NULL;
 }
 
-PGconn *
-cluster_reach(const struct cluster_view *view, const struct cluster_node *node, const char **error)
+/* From this machine, a member's address may lead to another server, such as a clone. */
+static PGconn *
+connect_verified(const struct cluster_view *view, const struct cluster_node *node, const char **error)
 {
 	PGconn	   *conn = cluster_connect(view, node, error);
 
-	/* From this machine, the address may lead to another server, such as a clone. */
-	if (conn != NULL && connection_value(conn, text_format("SELECT 1 FROM mtm.status() WHERE my_node_id = %d AND cluster_id::text = '%s'", node->id,
-														   text_double_quotes(view->cluster, '\'')), 0, view->timeout_ms) == NULL)
-	{
-		*error = connection_query_failed() ? result_error(NULL, conn) : "its address leads to another server";
-		PQfinish(conn);
-		conn = NULL;
-	}
+	if (conn == NULL || connection_value(conn, text_format("SELECT 1 FROM mtm.status() WHERE my_node_id = %d AND cluster_id::text = '%s'", node->id,
+														   text_double_quotes(view->cluster, '\'')), 0, view->timeout_ms) != NULL)
+		return conn;
+	*error = connection_query_failed() ? result_error(NULL, conn) : "its address leads to another server";
+	PQfinish(conn);
+	return NULL;
+}
+
+PGconn *
+cluster_reach(const struct cluster_view *view, const struct cluster_node *node, const char **error)
+{
+	PGconn	   *conn = connect_verified(view, node, error);
+
 	return conn ? conn : cluster_connect_relayed(view->conn, node->id, view->timeout_ms);
 }
 
@@ -509,24 +515,18 @@ cluster_connect_directly(PGconn *conn, int id, int timeout_ms)
 	const char *conninfo = connection_value(conn, text_format("SELECT conninfo FROM mtm.nodes() WHERE id = %d AND kind <> 'referee'", id),
 											0, timeout_ms);
 	struct cluster_view view = {.conn = conn,.timeout_ms = timeout_ms};
-	struct cluster_node node = {0};
+	struct cluster_node node = {.id = id};
 	const char *port;
 	const char *error;
-	PGconn	   *other;
 
-	if (conninfo == NULL)
+	if (conninfo == NULL || (view.cluster = connection_value(conn, "SELECT cluster_id FROM mtm.status()", 0, timeout_ms)) == NULL)
 		return NULL;
 	port = conninfo_option(conninfo, "port");
 	node.port = port ? atoi(port) : 5432;
 	node.host = conninfo_option(conninfo, "host");
 	if (node.host == NULL)
 		node.host = conninfo_option(conninfo, "hostaddr");
-	other = node.host ? cluster_connect(&view, &node, &error) : NULL;
-	/* from this machine the address may lead to another server */
-	if (other != NULL && connection_leads_to(other, id, timeout_ms))
-		return other;
-	PQfinish(other);
-	return NULL;
+	return node.host ? connect_verified(&view, &node, &error) : NULL;
 }
 
 void

@@ -219,14 +219,16 @@ static enum mtm_exit
 make_slot(const struct standby *s, const struct primary *p, struct granted *g)
 {
 	const char *name = sql_literal(p, s->name);
-	enum mtm_exit rc = limit_slots(p, g);
 
 	/* the role is ours, so an idle slot of that name is, too */
-	if (rc == MTM_EXIT_OK && (rc = drop_slot(s, p)) == MTM_EXIT_OK &&
-		primary_value(p, text_format("SELECT 1 FROM pg_replication_slots WHERE slot_name = %s", name)) != NULL)
+	enum mtm_exit rc = drop_slot(s, p);
+
+	if (rc == MTM_EXIT_OK && primary_value(p, text_format("SELECT 1 FROM pg_replication_slots WHERE slot_name = %s", name)) != NULL)
 		rc = fail(MTM_EXIT_REFUSED, "the slot \"%s\" on the primary is in use", s->name);
 	if (rc == MTM_EXIT_REFUSED)
 		hint("Choose another name with --name.");
+	if (rc == MTM_EXIT_OK)
+		rc = limit_slots(p, g);
 	if (rc == MTM_EXIT_OK)
 		rc = primary_execute(p, text_format("SELECT pg_create_physical_replication_slot(%s, true)", name));
 	g->slot = rc == MTM_EXIT_OK;

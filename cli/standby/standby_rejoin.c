@@ -75,8 +75,6 @@ check_directory(const struct rejoining *r, const struct primary *p)
 	bool		replace = option_overrides(r->inv, OPT_REPLACE_DIRECTORY);
 	struct server_state state;
 
-	if (is_half_replaced(s))
-		return MTM_EXIT_OK;
 	server_inspect(s->dir, &state);
 	if (state.postmaster != 0 && !has_file(s, "standby.signal") && !option_overrides(r->inv, OPT_ALLOW_ONLINE))
 	{
@@ -84,6 +82,8 @@ check_directory(const struct rejoining *r, const struct primary *p)
 		hint("Stop it first, or use --allow-online.");
 		return MTM_EXIT_REFUSED;
 	}
+	if (is_half_replaced(s))
+		return MTM_EXIT_OK;
 	if ((has_file(s, "pg_multimaster/node") || (has_file(s, NODE_MARK) && !has_file(s, "pg_multimaster/copied_from"))) && !replace)
 	{
 		fail(MTM_EXIT_REFUSED, "%s is a node of a cluster: converting it to a standby would stop it from being one", s->dir);
@@ -216,10 +216,12 @@ try_to_follow(const struct rejoining *r, const struct primary *p, bool rewound, 
 	enum mtm_exit rc = standby_configure(s, p);
 
 	*why = NULL;
+	/* It follows this primary even if we stop waiting, and a promotion checks the one on record. */
+	if (rc != MTM_EXIT_OK || (rc = standby_conf_write(s)) != MTM_EXIT_OK)
+		return rc;
 	if (stat(standby_log(s), &st) != 0)
 		st.st_size = 0;
-	if (rc == MTM_EXIT_OK)
-		rc = standby_start(s, NULL, r->timeout_s);
+	rc = standby_start(s, NULL, r->timeout_s);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_compare(s, p, r->timeout_s, NULL, &problem);
 	if (rc == MTM_EXIT_OK)
@@ -239,6 +241,23 @@ try_to_follow(const struct rejoining *r, const struct primary *p, bool rewound, 
 	return rc;
 }
 
+/* pg_basebackup uses the same login, but only after the old data is gone. */
+static enum mtm_exit
+check_login(const struct standby *s, const struct primary *p)
+{
+	const char *error;
+	PGconn	   *conn = connection_open_bare(text_format("%s replication=true", standby_replication_conninfo(s, p)), STANDBY_ANSWER_MS, &error);
+
+	if (conn == NULL)
+	{
+		fail(MTM_EXIT_CONFIG, "could not connect to the primary for a new copy: %s", error);
+		hint("The data in %s was kept. If the primary sees this machine at another address, specify it with --address.", s->dir);
+		return MTM_EXIT_CONFIG;
+	}
+	PQfinish(conn);
+	return MTM_EXIT_OK;
+}
+
 static enum mtm_exit
 copy_anew(struct rejoining *r, const struct primary *p)
 {
@@ -248,6 +267,8 @@ copy_anew(struct rejoining *r, const struct primary *p)
 
 	if (rc == MTM_EXIT_OK)
 		rc = data_check_tablespaces(s->dir, p);
+	if (rc == MTM_EXIT_OK)
+		rc = check_login(s, p);
 	if (rc == MTM_EXIT_OK && process_interrupted)
 		rc = fail(MTM_EXIT_TIMEOUT, "interrupted");
 	if (rc == MTM_EXIT_OK && (!prepare_replacement(r) || !file_write(replacing_path(s), "", 0600) ||

@@ -36,7 +36,11 @@ check_not_promoted(const struct removal *r)
 {
 	bool		signal_there = access(text_format("%s/standby.signal", r->s.dir), F_OK) == 0;
 	bool		data_there = access(text_format("%s/PG_VERSION", r->s.dir), F_OK) == 0;
+	const char *state = signal_there ? standby_control_value(&r->s, "Database cluster state:") : NULL;
 
+	/* Somebody may have created standby.signal again to undo a promotion.  A copy that was never started has its source's state. */
+	if (state != NULL && strstr(state, "recovery") == NULL && !path_exists(text_format("%s/backup_label", r->s.dir)))
+		signal_there = false;
 	if ((!r->s.promoted && (!data_there || signal_there)) || option_overrides(r->inv, OPT_ALLOW_PROMOTED))
 		return MTM_EXIT_OK;
 	fail(MTM_EXIT_REFUSED, "%s is no longer a standby: it was promoted, and has data of its own", r->s.dir);

@@ -155,8 +155,8 @@ verify_run(struct verify *v)
 		return rc;
 	if (v->all_databases && v->databases.others.n > 0)
 		record(v, began, "all databases", NULL);
-	if (position != NULL && !process_interrupted && verify_total(v, NULL, NULL).verdict == VERDICT_SAME)
-		quarantine_end(v, position);
+	v->quarantine_stays = position != NULL && !process_interrupted && verify_total(v, NULL, NULL).verdict == VERDICT_SAME &&
+		!quarantine_end(v, position);
 	return MTM_EXIT_OK;
 }
 

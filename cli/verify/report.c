@@ -395,7 +395,7 @@ verify_print(const struct verify *v)
 		printf("%s\n", summary(v));
 		print_hints(v);
 	}
-	return exit_code(verdict);
+	return v->quarantine_stays ? MTM_EXIT_DEGRADED : exit_code(verdict);
 }
 
 enum mtm_exit

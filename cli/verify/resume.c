@@ -59,10 +59,11 @@ quarantine_position(const struct verify *v)
 	return connection_value(v->conn, "SELECT commit_index FROM mtm.status()", 0, v->timeout_ms);
 }
 
-void
+bool
 quarantine_end(const struct verify *v, const char *position)
 {
 	uint32_t	nodes = quarantined_nodes(v);
+	bool		ok = true;
 
 	for (int node = 1; node <= MAX_NODE_ID; node++)
 	{
@@ -71,9 +72,10 @@ quarantine_end(const struct verify *v, const char *position)
 		if (!v->all_databases && v->databases.others.n > 0)
 			hint("Node %d stays quarantined until all databases are compared: mtm cluster verify --all-databases%s",
 				 node, target_words(v->inv));
-		else
-			(void) return_to_service(v, node, position);
+		else if (return_to_service(v, node, position) != MTM_EXIT_OK)
+			ok = false;
 	}
+	return ok;
 }
 
 static enum mtm_exit

@@ -68,6 +68,7 @@ struct verify
 	bool		all_databases;	/* then conn is in the home */
 	struct databases databases;
 	struct text_list unreachable;	/* databases that have been reported as not compared */
+	bool		quarantine_stays;	/* the nodes are equal, but one could not be returned to service */
 	const char *tables;			/* array of OIDs on that node; NULL: compare everything */
 	const char *index_tables;	/* SQL expression: check only the indexes of these; may be NULL */
 
@@ -143,9 +144,9 @@ extern enum mtm_exit verify_run(struct verify *v);
 
 extern void verify_indexes(struct verify *v);
 
-/* Read the position before a comparison, and end the quarantines if it finds no difference */
+/* Read the position before a comparison, and end the quarantines if it finds no difference; false if that fails */
 extern const char *quarantine_position(const struct verify *v);
-extern void quarantine_end(const struct verify *v, const char *position);
+extern bool quarantine_end(const struct verify *v, const char *position);
 
 /* ---- review.c ---- */
 

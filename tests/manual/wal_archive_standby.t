@@ -119,7 +119,10 @@ psql_ok($local, 'ALTER TABLE mtm_standby.probe ADD CONSTRAINT never CHECK (false
 like((mtm('standby', 'rejoin', '--dir', $first))[1], qr/does not follow yet: the probe row could not be written.*has kept its data/s, 'rejoin fails');
 is((stat "$first/global/pg_control")[1], $inode, 'and the standby has the same files');
 psql_ok($local, 'ALTER TABLE mtm_standby.probe DROP CONSTRAINT never');
-unlike(mtm_ok('rejoin again', 'standby', 'rejoin', '--dir', $first), qr/new copy/, 'without a new copy');
+mtm_is('nor is it erased for a copy that the primary would refuse', 2, qr/could not connect to the primary for a new copy.*was kept/s,
+	'standby', 'rejoin', '--dir', $first, '--address', '192.0.2.1/32', '--timeout', 2);
+is((stat "$first/global/pg_control")[1], $inode, 'so it still has the same files');
+unlike(mtm_ok('rejoin again', 'standby', 'rejoin', '--dir', $first, '--address', '127.0.0.1/32'), qr/new copy/, 'without a new copy');
 
 # --- a primary that turns the command away is still a primary -------------
 
@@ -156,7 +159,10 @@ mtm_ok('verify the new copy', 'standby', 'verify', '--dir', $second);
 
 # --- removed -------------------------------------------------------------
 
-mtm_ok('remove the one', 'standby', 'remove', '--dir', $second);
+run_as_server(pg_program('pg_ctl'), '-sD', $second, $_) for qw(promote stop);
+run_as_server('touch', "$second/standby.signal");
+mtm_is('a promotion is not hidden by a new standby.signal', 6, qr/it was promoted/, 'standby', 'remove', '--dir', $second);
+mtm_ok('remove the one', 'standby', 'remove', '--dir', $second, '--allow-promoted');
 is(psql_ok($local, "SELECT count(*) FROM pg_hba_file_rules WHERE 'standby_s1' = ANY (user_name)"), '3', 'the other one\'s lines stay');
 mtm_ok('remove the other', 'standby', 'remove', '--dir', $first);
 is(slurp("$etc/pg_hba.conf"), $hba, 'pg_hba.conf is as it was');
