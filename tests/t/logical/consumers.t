@@ -77,7 +77,9 @@ ok(-e $c->data_directory(2) . '/pg_wal/' . $c->query(2, "SET ROLE $_; SELECT pg_
 like(($c->try(2, "SELECT pg_walfile_name('$created')"))[1], qr/^22023: .*multimaster.cluster_positions/, 'a position is in no WAL file');
 my $lag = "PREPARE lag (pg_lsn) AS SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), \$1); EXECUTE lag('$created')";
 like(($c->try(2, $_))[1], qr/^22023: .*multimaster.cluster_positions/, 'a position that the planner cannot see is not subtracted from an LSN')
-  for $lag, "SELECT pg_current_wal_lsn() - noted::pg_lsn FROM unnest(ARRAY['$created']) noted";
+  for $lag, "SELECT pg_current_wal_lsn() - noted::pg_lsn FROM unnest(ARRAY['$created']) noted",
+  "CREATE FUNCTION pg_temp.here() RETURNS pg_lsn LANGUAGE plpgsql AS 'BEGIN RETURN pg_current_wal_lsn(); END';"
+  . ' SELECT pg_temp.here() - restart_lsn FROM pg_replication_slots';
 like($c->query(2, "SET multimaster.cluster_positions = on; $lag"), qr/^\d+$/m, 'with the setting, the lag is not negative');
 my $confirmed = "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = 'main'";
 is($loader{3}->query($confirmed), $created, "the view has the slot's position");

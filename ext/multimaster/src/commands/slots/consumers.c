@@ -230,14 +230,14 @@ mtm_show_wal_file(FunctionCallInfo fcinfo, PGFunction original)
 	return original(fcinfo);
 }
 
-/* The planner cannot see a position in a parameter or a column, so such a statement was shown LSNs.  Tools subtract 0/0 to get a number. */
+/* The planner cannot see a position from a parameter, a column or a function.  Tools subtract 0/0 to get a number. */
 Datum
 mtm_show_distance(FunctionCallInfo fcinfo, PGFunction original)
 {
 	const XLogRecPtr lower = Min(PG_GETARG_LSN(0), PG_GETARG_LSN(1));
 	const XLogRecPtr higher = Max(PG_GETARG_LSN(0), PG_GETARG_LSN(1));
 
-	if (IS_POSITION(higher) && !IS_POSITION(lower) && !XLogRecPtrIsInvalid(lower) && !XLogRecPtrIsInvalid(shown_lsn) &&
+	if (IS_POSITION(higher) && !IS_POSITION(lower) && !XLogRecPtrIsInvalid(lower) &&
 		mtm_positions_are_enabled() && mtm_slots_in_database() && !mtm_is_consumer())
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
