@@ -116,4 +116,5 @@ nav:
       - internals/architecture.md
       - internals/flow-control.md
       - internals/server-hooks.md
+      - internals/missing-evidence.md
       - internals/formats.md

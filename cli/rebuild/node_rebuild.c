@@ -549,7 +549,7 @@ begin(struct rebuild *r, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = data_check_tablespaces(r->s.dir, p);
 	if (rc == MTM_EXIT_OK)
-		rc = keep_examine(r, former_identity(r) != NULL);
+		rc = keep_examine(r, p, former_identity(r) != NULL);
 	if (rc == MTM_EXIT_OK)
 		rc = rebuild_preflight(&r->s, p, r->own_rules);
 	if (rc == MTM_EXIT_OK)
@@ -592,6 +592,7 @@ resume(struct rebuild *r, const struct primary *p)
 	const char *ours = primary_value(p, "SELECT cluster_id FROM mtm.status()");
 	const char *joined = text_line_value(former_identity(r), "cluster");
 	const char *word = r->inv->argument[0];
+	const char *port = r->port ? r->port : p->port;
 	int			number;
 
 	if (ours == NULL)
@@ -608,6 +609,8 @@ resume(struct rebuild *r, const struct primary *p)
 			return MTM_EXIT_CONNECT;
 	}
 	r->cluster = ours;
+	if (strcmp(option_text(r->inv, OPT_NODE_HOST, r->host), r->host) != 0 || strcmp(option_text(r->inv, OPT_STANDBY_PORT, port), port) != 0)
+		warning("--host and --port are ignored: the rebuild goes on with host %s and port %s", r->host, port);
 	progress("resuming the rebuild of node %d at step \"%s\"", r->number, r->step);
 	return MTM_EXIT_OK;
 }

@@ -47,7 +47,7 @@ extern bool keep_forget(const struct rebuild *r);
 /* Refuses a DIR.rebuild that mtm did not make */
 extern enum mtm_exit keep_check_directory(const struct rebuild *r);
 /* Sets options, own_rules and archived, and says what will be kept; changes nothing */
-extern enum mtm_exit keep_examine(struct rebuild *r, bool is_node);
+extern enum mtm_exit keep_examine(struct rebuild *r, const struct primary *p, bool is_node);
 extern bool keep_settings(const struct rebuild *r);
 /* Makes room for the copy; the server is stopped */
 extern bool keep_and_clear(const struct rebuild *r, const struct primary *p);

@@ -15,6 +15,7 @@
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -116,12 +117,28 @@ examine_settings(struct rebuild *r)
 	return MTM_EXIT_OK;
 }
 
+/* The copy joins at one port, and is then restarted with the node's own configuration */
+static enum mtm_exit
+check_port(const struct rebuild *r, const char *port)
+{
+	const char *own = own_setting(r, "port");
+
+	if (own == NULL)
+		return MTM_EXIT_CONFIG;
+	if (atoi(own) == atoi(port))
+		return MTM_EXIT_OK;
+	fail(MTM_EXIT_CONFIG, "node %d would join at port %s, but its configuration has port %s", r->number, port, own);
+	hint("Specify --port %s, or change the configuration first.", own);
+	return MTM_EXIT_CONFIG;
+}
+
 enum mtm_exit
-keep_examine(struct rebuild *r, bool is_node)
+keep_examine(struct rebuild *r, const struct primary *p, bool is_node)
 {
 	const char **path = data_user_files(r->s.dir);
 	const char **strays = data_strays(r->s.dir);
 	struct text_buffer list = {0};
+	enum mtm_exit rc;
 
 	if (path == NULL || strays == NULL)
 		return MTM_EXIT_CONFIG;
@@ -144,7 +161,10 @@ keep_examine(struct rebuild *r, bool is_node)
 		if (location != NULL)
 			progress("kept in %s: everything but this server's tablespace directory", location);
 	}
-	return r->options ? examine_settings(r) : MTM_EXIT_OK;
+	if (r->options == NULL)
+		return MTM_EXIT_OK;
+	rc = examine_settings(r);
+	return rc == MTM_EXIT_OK ? check_port(r, r->port ? r->port : p->port) : rc;
 }
 
 /* Makes "to" what "from" is: a text file, a symbolic link, or missing */

@@ -20,6 +20,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "../base/escape.h"
 #include "../base/files.h"
 #include "../base/text.h"
 #include "../server/conf_text.h"
@@ -66,9 +67,21 @@ enum mtm_exit
 data_check_tablespaces(const char *dir, const struct primary *p)
 {
 	struct tablespaces t;
+	const char *unmounted;
 
 	if (!read_tablespaces(p, &t))
 		return MTM_EXIT_INTERNAL;
+	/* PostgreSQL runs without such a tablespace, and its empty mount point would be copied without an error. */
+	unmounted = primary_value(p, text_format("SELECT l FROM pg_tablespace, pg_tablespace_location(oid) l"
+											 " WHERE l LIKE '/%%' AND (pg_stat_file('pg_tblspc/' || oid || '/%s', true)).isdir IS NULL", t.version));
+	if (connection_query_failed())
+		return MTM_EXIT_CONNECT;
+	if (unmounted != NULL)
+	{
+		fail(MTM_EXIT_REFUSED, "the source lacks the files of its tablespace in %s", printable(unmounted));
+		hint("Mount that disk on the source, or specify another server with --from.");
+		return MTM_EXIT_REFUSED;
+	}
 	for (int i = 0; i < t.location.n; i++)
 	{
 		const char *location = t.location.item[i];

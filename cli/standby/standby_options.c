@@ -142,6 +142,8 @@ standby_options(const struct invocation *inv, struct standby *s, int *timeout_s)
 	s->archive_command = option_text(inv, OPT_ARCHIVE_COMMAND, NULL);
 	s->address = option_text(inv, OPT_ADDRESS, s->address);
 	s->tls = s->tls || option_given(inv, OPT_TLS);
+	if (option_given(inv, OPT_CA) && !s->tls)
+		warning("--ca has no effect without --tls");
 	s->slot = s->slot || option_given(inv, OPT_SLOT);
 	s->sync = s->sync || option_given(inv, OPT_SYNC);
 	if (option_given(inv, OPT_CERT))

@@ -19,6 +19,7 @@
 #include "../server/connection.h"
 #include "../server/debian.h"
 #include "../server/sandbox.h"
+#include "../server/server_processes.h"
 #include "run.h"
 
 #define DEFAULT_TIMEOUT_S 60
@@ -38,6 +39,12 @@ check_not_promoted(const struct removal *r)
 	bool		data_there = access(text_format("%s/PG_VERSION", r->s.dir), F_OK) == 0;
 	const char *state = signal_there ? standby_control_value(&r->s, "Database cluster state:") : NULL;
 
+	if (r->s.node_host != NULL && path_exists(text_format("%s/pg_multimaster/node", r->s.dir)) && server_may_run(r->s.dir))
+	{
+		fail(MTM_EXIT_REFUSED, "%s is a running node of a cluster, not a standby", r->s.dir);
+		hint("Remove it from the cluster with \"mtm node drop\", and stop it first.");
+		return MTM_EXIT_REFUSED;
+	}
 	/* Somebody may have created standby.signal again to undo a promotion.  A copy that was never started has its source's state. */
 	if (state != NULL && strstr(state, "recovery") == NULL && !path_exists(text_format("%s/backup_label", r->s.dir)))
 		signal_there = false;

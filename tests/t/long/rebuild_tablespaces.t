@@ -34,4 +34,12 @@ for my $round (1, 2)
 	is(scalar(() = glob "$disk/*"), 2, 'and nothing else is left there');
 }
 
+# The source's disk is not mounted
+run_as_server('mv', $location, "$location.away");
+run_as_server('mkdir', $location);
+my ($code, $text) = MtmCluster::run_program("$FindBin::Bin/../../../cli/mtm", qw(node rebuild --yes --force --dir), $c->data_directory(2), '--from', $c->uri(1));
+like("$code $text", qr/^6 .*the source lacks the files of its tablespace in \Q$location/s, 'a source without its tablespace is refused');
+run_as_server('mv', '-T', "$location.away", $location);
+is($c->query(2, 'SELECT count(*) FROM t'), 2000, 'before the node is touched');
+
 done_testing();

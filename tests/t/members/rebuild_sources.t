@@ -48,8 +48,10 @@ my $epoch_file = "$dir{1}/pg_multimaster/epoch";
 while_stopped(1, sub { overwrite($epoch_file, 0, (slurp($epoch_file) =~ /^(\d+)/)[0] + 86400) });
 $c->query(1, "UPDATE ledger SET v = 'a' WHERE id = 1");
 my ($former) = slurp($epoch_file) =~ /^(\d+)/;
+mtm_is('a port at which the node would not listen', 2, qr/would join at port 1, but its configuration has port/, rebuild_from(2), '--port', 1);
 mtm_ok('a rebuild', rebuild_from(2));
 cmp_ok((slurp($epoch_file) =~ /(\d+) \d+\n\z/)[0], '>', $former, 'the new data directory begins above the epochs of the old one');
+mtm_is('it is not taken for a promoted standby', 6, qr/is a running node of a cluster/, qw(standby remove --allow-promoted --dir), $dir{1});
 ok(poll_until(sub { slurp("$dir{1}/pg_logical/multimaster_node") =~ /^has_files = 1$/m }), 'its mark would not pass for the node file of a first start');
 is(($c->try(1, "UPDATE ledger SET v = 'b' WHERE id = 1"))[1], '', 'it commits');
 

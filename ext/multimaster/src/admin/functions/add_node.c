@@ -278,7 +278,7 @@ check_source(const Newcomer *a, const MtmMemberStatus *members, bool archives)
 				 errdetail("Its data might differ from that of the other nodes."),
 				 errhint("Repair and resume node %d first, or copy another node.", source)));
 	/* That node may have been rebuilt or dropped since. */
-	if (is_true(a, "coalesce(pg_catalog.pg_read_file('" MTM_DIRECTORY "/divergence', 0, 1024, true) ~ 'quarantined = 1', false)"))
+	if (is_true(a, "coalesce(pg_catalog.pg_read_file('" MTM_DIVERGENCE_FILE "', 0, 1024, true) ~ 'quarantined = 1', false)"))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the new node was copied from node %d while that was quarantined", source),

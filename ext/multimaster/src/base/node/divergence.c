@@ -28,7 +28,7 @@
 #include "identity.h"
 
 #define AREA_NAME		"multimaster divergence"
-#define STATE_FILE		MTM_DIRECTORY "/divergence"
+#define STATE_FILE		MTM_DIVERGENCE_FILE
 #define FILE_VERSION	1
 
 typedef struct State

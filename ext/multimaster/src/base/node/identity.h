@@ -35,6 +35,7 @@
 #define MTM_NODE_FILE		MTM_DIRECTORY "/node"
 #define MTM_MARK_FILE		"pg_logical/multimaster_node"
 #define MTM_ORIGINS_FILE	"pg_logical/replorigin_checkpoint"	/* PostgreSQL's; it has the applied index */
+#define MTM_DIVERGENCE_FILE	MTM_DIRECTORY "/divergence"
 #define MTM_EPOCH_FILE		MTM_DIRECTORY "/epoch"
 /* Why such a node is disabled */
 #define MTM_PARTED_REASON	"it was taken out of its cluster, and what was written here since is nowhere else"
