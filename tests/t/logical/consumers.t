@@ -56,7 +56,7 @@ is($c->query(2, 'SELECT tablename FROM pg_publication_tables'), 'events', "FOR A
 my $is_position = "SELECT pg_current_wal_lsn()::text ^@ '1000000/', pg_current_wal_flush_lsn()::text ^@ '1000000/', pg_current_wal_insert_lsn()::text ^@ '1000000/'";
 is($loader{1}->query($is_position), 'f|f|f', 'without a slot, nobody is a consumer');
 my $created = $loader{1}->query(create('main'));
-becomes($_, 'SELECT nodes FROM mtm.slots', '{1,2,3}', "node $_ knows the slot") for $c->nodes;
+becomes($_, 'SELECT nodes FROM mtm.slots', $ENV{MTM_TEST_AWAY} ? '{1,2,3,4}' : '{1,2,3}', "node $_ knows the slot") for $c->nodes;
 is($c->query(2, "$_; $is_position"), 't|t|t', "cluster positions after $_")
   for 'SET ROLE loader', 'SET application_name = pgcopydb', 'RESET ROLE', 'SET ROLE clerk', 'SET ROLE watcher; SET multimaster.cluster_positions = on';
 is($c->query(2, "$_; $is_position"), 'f|f|f', "LSNs after $_")
@@ -186,6 +186,7 @@ if (MtmCluster::postgres_version() >= 17)
 
 # --- one node after the other loses its copy ---
 
+$home->end_absence;
 for my $node ($c->nodes)
 {
 	$home->query($node, $_) for 'ALTER SYSTEM SET max_slot_wal_keep_size = 0', 'SELECT pg_reload_conf()';

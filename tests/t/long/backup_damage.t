@@ -81,6 +81,8 @@ archive(1);
 # --- a WAL file vanishes after the plan was made ---
 
 mtm_is('a stanza that lacks the last commit is not taken for the latest state', 6, qr/restores an older state/, restore('short', '--stanza', $stanza{2}));
+# A stanza is as late as the other only if it is archived after it, since the nodes commit in the background too.
+$c->sync;
 archive(2);
 shell("printf '#!/bin/sh\\ncase \"\$*\" in *archive-get*$segments[1]*) exit 1;; esac\\nexec %s \"\$@\"\\n' \$(command -v pgbackrest) > bin/pgbackrest; chmod +x bin/*");
 {
@@ -91,6 +93,8 @@ shell("printf '#!/bin/sh\\ncase \"\$*\" in *archive-get*$segments[1]*) exit 1;; 
 mtm_ok('unless that is accepted', restore('short', '--allow-incomplete'));
 is(rows_in('short'), 1, 'it has the rows before that file');
 mtm_is('it is not continued for another stanza', 6, qr/is not empty/, restore('short', '--stanza', $stanza{1}));
+$c->sync;
+archive(1);
 mtm_ok('which restores into an empty directory', restore('other', '--stanza', $stanza{1}));
 is(rows_in('other'), 4, 'all rows');
 stop($_) for qw(short other);

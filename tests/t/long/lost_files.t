@@ -87,8 +87,10 @@ $c->home->query(3, "SELECT mtm.set_service('$_')") for 'draining', 'active';
 my @files = ('pg_multimaster', map { s{^\Q$data\E/}{}r } grep { -f && !/[.](seg|spare)$/ } glob "$data/pg_multimaster/* $data/pg_multimaster/log/* $data/pg_logical/multimaster*");
 push @files, 'pg_multimaster/log/*.seg';
 note("files: @files");
-for my $file (@files)
+for my $file (sort { ($a =~ /divergence$/ ? 1 : 0) <=> ($b =~ /divergence$/ ? 1 : 0) } @files)
 {
+	# last, because only a comparison with all members ends a quarantine
+	$c->end_absence if $file =~ /divergence$/;
 	my $outcome = after("$file removed", "rm -rf $file");
 	isnt($outcome, 'heals', 'the file might have recorded a quarantine') if $file =~ /divergence$/;
 	after("$file emptied", "find $file -type f -exec truncate -s 0 {} + || true");
