@@ -359,10 +359,14 @@ take_backups(struct backup *b, bool want_full)
 		else
 			progress("stanza %s has a new %s backup in repository %d", b->stanza, full ? "full" : "differential", s->repo);
 	}
+	if (error != NULL)
+		return error;
+
 	/* For pgBackRest, a wrong page checksum is only a warning. */
-	for (s = error ? NULL : repository_stanzas(b->stanza, &unreadable); s != NULL; s = s->next)
+	unreadable = false;
+	for (s = repository_stanzas(b->stanza, &unreadable); s != NULL; s = s->next)
 		b->damaged |= json_is_true(json_object_get(json_array_get(s->backups, json_array_size(s->backups) - 1), "error"));
-	return error;
+	return unreadable ? "could not read whether the backup has pages with wrong checksums" : NULL;
 }
 
 /* inv is NULL after a backup.  Only a standard cluster deletes without being asked. */

@@ -108,6 +108,12 @@ mtm_is('and so does one that is based on that', 4, qr/has pages with wrong check
 mtm_is('and the status', 4, qr/last backup of node 1 has pages with wrong checksums.*mtm node rebuild 1/s, qw(status -d), $c->uri(1));
 mtm_is('no node is rebuilt from it', 6, qr/node 1 has found damaged pages in its last backup/,
 	qw(node rebuild --yes --allow-online --dir), "$top/node3", '--from', $c->home->uri(1));
+shell("printf '#!/bin/sh\\ncase \"\$*\" in *backup) touch $top/taken;; *info*) [ ! -e $top/taken ] || exit 99;; esac\\nexec %s \"\$@\"\\n'"
+	  . ' $(command -v pgbackrest) > bin/pgbackrest');
+{
+	local $ENV{PATH} = "$top/bin:$ENV{PATH}";
+	mtm_is('a backup whose result cannot be read is no success', 2, qr/could not read whether the backup has/, qw(backup run --dir), "$top/node1");
+}
 while_stopped(1, "cp good $file");
 mtm_ok('a backup of the repaired node', qw(backup run --full --dir), "$top/node1");
 is($c->query(1, "SELECT count(*) FROM mtm.problems() WHERE code = 'backup_fails'"), 0, 'ends the problem');
