@@ -23,6 +23,7 @@ is($c->query(1, 'SHOW multimaster.mode'), 'eventual', 'the mode is shown');
 $c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int)');
 $c->query(1, 'CREATE TABLE own (id int PRIMARY KEY)');
 $c->query(1, "SELECT mtm.make_table_local('own')");
+$c->sync;
 $c->query($_, "INSERT INTO own VALUES ($_)") for $c->nodes;
 $c->query(2, 'INSERT INTO t VALUES (1, 1)');
 $c->sync;

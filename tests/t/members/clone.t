@@ -32,6 +32,7 @@ for my $mode (qw(synchronous eventual))
 	$dir = "$top/snapshot";
 	run_as_server('mkdir', "$top/archive", "$top/space");
 	$c->query(1, 'CREATE TABLE t (id serial PRIMARY KEY)');
+	$c->sync;
 	$c->query($_, 'INSERT INTO t SELECT FROM generate_series(1, 50)') for 2, 1;
 	$c->query(1, $_) for "ALTER SYSTEM SET archive_command = 'pwd >> $top/archive/writers'", "SELECT pg_create_physical_replication_slot('barman', true)";
 	mtm_ok("$mode: a setting for large machines", qw(config set shared_buffers=2GB -d), $c->uri(1));
