@@ -24,9 +24,11 @@ failover_slots_are_on(PGconn *conn)
 const char *
 failover_slots_others(PGconn *conn)
 {
+	/* retained_bytes is null if a local slot hides the failover slot, but also if the copy is lost or still being created */
 	return !failover_slots_are_on(conn) ? "TABLE pg_replication_slots" :
-		"SELECT * FROM pg_replication_slots WHERE slot_name <> 'multimaster_reserve'"
-		" AND slot_name NOT IN (SELECT slot_name FROM mtm.slots WHERE retained_bytes IS NOT NULL)";
+		"SELECT * FROM pg_replication_slots r WHERE slot_name <> 'multimaster_reserve'"
+		" AND NOT EXISTS (SELECT FROM mtm.slots s WHERE s.slot_name = r.slot_name AND (s.retained_bytes IS NOT NULL"
+		"  OR r.slot_type = 'logical' AND (r.wal_status = 'lost' OR r.confirmed_flush_lsn IS NULL)))";
 }
 
 bool

@@ -199,6 +199,9 @@ for my $node ($c->nodes)
 becomes($_, "SELECT wal_status, restart_lsn FROM pg_replication_slots WHERE slot_name = 'main'", 'lost|', "it is lost on node $_, and retains nothing")
   for $c->nodes;
 is($loader{1}->state($messages), '55000', '... and cannot be read');
+my (undef, $status) = $home->command(qw(status --json -d), $home->uri(1));
+like($status, qr/"slot_lost"/, '... and the status says so');
+unlike($status, qr/duplicate_slot_name/, '... without taking the copies for slots of the same name');
 $c->query(2, 'SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT active');
 becomes($_, 'SELECT slot_name FROM pg_replication_slots', 'multimaster_reserve', "the usual cleanup drops it on node $_") for $c->nodes;
 
