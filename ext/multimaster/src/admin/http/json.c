@@ -10,6 +10,7 @@
 #include "utils/timestamp.h"
 
 #include "base/node/node.h"
+#include "base/compat/server_version.h"
 #include "http_private.h"
 
 static const char *const gravity_names[] = {"ok", "degraded", "down"};
@@ -109,7 +110,7 @@ mtm_http_status_json(StringInfo to)
 	mtm_http_json_text(to, "health", gravity_names[mtm_http_gravity()]);
 	mtm_http_json_text(to, "summary", mtm_http_sentence());
 	mtm_http_json_time(to, "time", s->taken_at);
-	mtm_http_json_u64(to, "server_version", PG_VERSION_NUM);
+	mtm_http_json_u64(to, "server_version", mtm_server_version());
 	mtm_http_json_u64(to, "multimaster_version", MTM_PRODUCT_VERSION);
 	mtm_http_json_bool(to, "in_recovery", s->standby);
 	if (s->standby)

@@ -20,18 +20,26 @@
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 
+#include "base/compat/server_version.h"
 #include "result_private.h"
 
 /* Not translated, because the origin recognizes it */
 #define MISMATCH	"the statement has a different result"
 
-/* Only the primary message is certain to reach the origin.  Whoever reports it adds the remedy. */
+/*
+ * Only the primary message is certain to reach the origin.  Whoever reports it adds the remedy.
+ * The versions come first, because a long message is truncated.
+ */
 static void
-raise_mismatch(const char *what, const char *how)
+raise_mismatch(const MtmDigest *origin, const char *what, const char *how)
 {
+	const char *versions = origin->server_version == mtm_server_version() ? "" :
+		psprintf(" (PostgreSQL is %s on the origin node, and %s on node %d)", mtm_server_version_text(origin->server_version),
+				 mtm_server_version_text(mtm_server_version()), mtm_my_id());
+
 	ereport(ERROR,
 			(errcode(ERRCODE_DATA_CORRUPTED),
-			 errmsg_internal(MISMATCH " for %s: %s", what, how)));
+			 errmsg_internal(MISMATCH "%s for %s: %s", versions, what, how)));
 }
 
 bool
@@ -208,7 +216,8 @@ check_changes(const MtmDigest *digest, const MtmDigest *other, bool of_origin)
 		else
 			same = of_origin || fact->part[0] != '\0' || fact->property[0] != '\0';	/* else dropped only here */
 		if (!same)
-			raise_mismatch(psprintf("%s%s%s", fact->object, fact->part[0] != '\0' ? ", " : "", fact->part),
+			raise_mismatch(of_origin ? digest : other,
+						   psprintf("%s%s%s", fact->object, fact->part[0] != '\0' ? ", " : "", fact->part),
 						   psprintf("%s%s is %s on the origin node, but %s on node %d",
 									fact->property[0] != '\0' ? "its " : "it", fact->property,
 									state_text(fact, of_origin ? fact : match, true),
@@ -219,9 +228,9 @@ check_changes(const MtmDigest *digest, const MtmDigest *other, bool of_origin)
 /* ---- rows ---- */
 
 static void
-raise_different_rows(const char *schema, const char *name)
+raise_different_rows(const MtmDigest *origin, const char *schema, const char *name)
 {
-	raise_mismatch(psprintf("table %s", quote_qualified_identifier(schema, name)),
+	raise_mismatch(origin, psprintf("table %s", quote_qualified_identifier(schema, name)),
 				   psprintf("its rows on node %d differ from those on the origin node", mtm_my_id()));
 }
 
@@ -238,11 +247,11 @@ check_tables(const MtmDigest *origin)
 
 		if (!mtm_has_replicated_rows(relid) ||
 			(table->checksum[0] != '\0' && strcmp(table->checksum, mtm_digest_checksum(relid)) != 0))
-			raise_different_rows(table->schema, table->name);
+			raise_different_rows(origin, table->schema, table->name);
 		only_here = list_delete_oid(only_here, relid);
 	}
 	if (only_here != NIL)
-		raise_different_rows(get_namespace_name(get_rel_namespace(linitial_oid(only_here))),
+		raise_different_rows(origin, get_namespace_name(get_rel_namespace(linitial_oid(only_here))),
 							 get_rel_name(linitial_oid(only_here)));
 }
 

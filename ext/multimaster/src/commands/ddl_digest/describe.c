@@ -55,13 +55,6 @@ mtm_digest_settings(void)
 	return level;
 }
 
-/* Not PG_VERSION_NUM: the library may have been built with another minor release */
-int
-mtm_server_version(void)
-{
-	return atoi(GetConfigOption("server_version_num", false, false));
-}
-
 static char *
 abbreviate(const char *value)
 {

@@ -24,6 +24,7 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
+#include "base/compat/server_version.h"
 #include "result_private.h"
 
 #define FLAG_CHANGED	1

@@ -65,7 +65,6 @@ typedef struct MtmDigest
 
 /* describe.c.  Facts need fixed settings; returns the level for AtEOXact_GUC(). */
 extern int	mtm_digest_settings(void);
-extern int	mtm_server_version(void);
 
 /* Adds the facts that were written */
 extern void mtm_digest_add_collected(MtmDigest *digest);
