@@ -96,6 +96,18 @@ groups:
         expr: mtm_disk_unresponsive == 1
         for: 1m
         annotations: {summary: "A file system of a node does not respond. Check its mounts."}
+      - alert: DamagedPages
+        expr: mtm_checksum_failures > 0
+        annotations: {summary: "A node has read pages with wrong checksums. Run mtm status."}
+      - alert: NearWraparound
+        expr: mtm_near_wraparound == 1
+        for: 5m
+        annotations: {summary: "A node is running out of transaction IDs or multixact IDs. Run mtm status."}
+      # Keep "for": every update of PostgreSQL passes through this state.
+      - alert: MinorVersionsDiffer
+        expr: max by (cluster) (mtm_minor_versions_differ) == 1
+        for: 1d
+        annotations: {summary: "The nodes have run different minor releases of PostgreSQL for a day. Finish the update."}
       - alert: SlotStalled
         expr: mtm_stalled_slots > 0
         for: 15m

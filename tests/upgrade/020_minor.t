@@ -63,6 +63,8 @@ SKIP:
 	$new->start($c, 1);
 	ok($c->wait_online(1, 2, 'referee'), 'with a node on the newer one beside it');
 	unlike($c->query(1, 'SHOW server_version'), qr/^\Q@{[ $older->{version} =~ m{([\d.]+)$} ]}\E/, 'which it is');
+	like($c->query(2, "SELECT text FROM mtm.problems() WHERE code = 'minor_versions_differ'"),
+		qr/\Q@{[ $older->{version} =~ m{([\d.]+)$} ]} on node 2\E/, 'the status names the release that each node runs');
 	use_everything($c, $_, "from $_") for 1, 2;
 	end_prepared($c, 2);
 	$c->is_identical('minor releases mixed');

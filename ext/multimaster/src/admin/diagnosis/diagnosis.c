@@ -23,10 +23,10 @@
 #include "admin/setup_check/match.h"
 #include "admin/verify/verify.h"
 #include "base/compat/guc.h"
+#include "base/compat/server_version.h"
 #include "base/launcher/launcher.h"
 #include "commands/database/database.h"
 #include "commands/slots/slots.h"
-#include "locks/manager/lock.h"
 #include "diagnosis_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_problems);
@@ -322,15 +322,6 @@ diagnose_workers(Findings *f)
 	problem->remedy = psprintf("Set max_worker_processes to %d on that node, and restart it.", Max(recommended, MTM_MIN_WORKER_PROCESSES));
 }
 
-static void
-diagnose_wraparound(Findings *f)
-{
-	if (mtm_is_near_wraparound())
-		mtm_problem(f, "near_wraparound", MTM_RISK, f->my_id,
-					"Node %d is close to transaction ID or multixact wraparound. DDL on all nodes now waits for its autovacuum.", f->my_id)->remedy =
-			"End that node's oldest transactions, prepared transactions and replication slots, and let its vacuums finish. See pg_stat_progress_vacuum there.";
-}
-
 MtmDiagnosis
 mtm_diagnose(bool logged_in)
 {
@@ -357,10 +348,11 @@ mtm_diagnose(bool logged_in)
 	self->connected = self->status_known = true;
 	self->state = mtm_shared->disabled ? ORDER_NODE_DISABLED : mtm_shared->node_state;
 	self->service = mtm_service();
-	self->server_version = PG_VERSION_NUM;
+	self->server_version = mtm_server_version();
 	mtm_divergence_read(&self->figures.divergence);
 
 	diagnose_versions(f);
+	mtm_diagnose_minor_versions(f);
 	diagnose_differences(f);
 	mtm_diagnose_members(f);
 	diagnose_rebuilds(f);
@@ -376,7 +368,7 @@ mtm_diagnose(bool logged_in)
 	diagnose_settings(f);
 	if (mtm_db_count() > 0)
 		diagnose_workers(f);
-	diagnose_wraparound(f);
+	mtm_diagnose_decay(f);
 	mtm_diagnose_logins(f);
 	mtm_diagnose_disks(f);
 	mtm_diagnose_certificates(f);

@@ -58,6 +58,8 @@ typedef struct MtmDiagnosis
 	int			stalled_slots;
 	int			failing_standbys;
 	uint64		retained_bytes; /* by the oldest replication slot */
+	uint32		xid_age;		/* of the oldest one that is not frozen */
+	uint32		multixact_age;
 	List	   *slots;			/* of MtmWalReader */
 	List	   *standbys;		/* likewise */
 	MtmResources resources;

@@ -37,6 +37,11 @@ extern void mtm_diagnose_standbys(Findings *f);
 extern void mtm_diagnose_logical(Findings *f);
 extern void mtm_diagnose_disks(Findings *f);
 extern void mtm_diagnose_certificates(Findings *f);
+extern void mtm_diagnose_decay(Findings *f);
+extern void mtm_diagnose_minor_versions(Findings *f);
+
+/* members.c */
+extern char *mtm_rebuild_command(const Findings *f, const MtmMemberStatus *m);
 
 /* resources.c */
 typedef struct FileCopy

@@ -104,8 +104,8 @@ has_known_damage(const MtmMemberStatus *m)
  * To be run on the member's machine.  The source is another node, preferably one that is
  * online.  NULL in an asynchronous cluster, whose nodes leave and join again instead.
  */
-static char *
-rebuild_command(const Findings *f, const MtmMemberStatus *m)
+char *
+mtm_rebuild_command(const Findings *f, const MtmMemberStatus *m)
 {
 	const MtmMemberStatus *source = NULL;
 	StringInfoData from;
@@ -141,7 +141,7 @@ drop_command(const Findings *f, const MtmMemberStatus *m)
 static char *
 replace_remedy(const Findings *f, const MtmMemberStatus *m)
 {
-	const char *rebuild = rebuild_command(f, m);
+	const char *rebuild = mtm_rebuild_command(f, m);
 
 	return rebuild ? psprintf("On %s: %s", host_of(m), rebuild) : drop_command(f, m);
 }
@@ -247,7 +247,7 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 		return;
 	problem->if_lost = drop_command(f, m);
 	if (m->kind == RAFT_VOTER)
-		problem->to_replace = rebuild_command(f, m);
+		problem->to_replace = mtm_rebuild_command(f, m);
 }
 
 static void

@@ -118,24 +118,24 @@ start_sample(void)
 }
 
 /* InvalidOid stands for the shared catalogs */
-static bool
-has_checksum_failures(Oid database)
+static int64
+checksum_failures(Oid database)
 {
 	const PgStat_StatDBEntry *entry = pgstat_fetch_stat_dbentry(database);
 
-	return entry != NULL && mtm_checksum_failures(entry) > 0;
+	return entry != NULL ? mtm_checksum_failures(entry) : 0;
 }
 
 static void
-review_checksums(const MtmBackup *backup)
+review_checksums(MtmResources *found)
 {
 	List	   *databases = mtm_db_list();
-	bool		found = backup->damaged || has_checksum_failures(InvalidOid);
 	ListCell   *lc;
 
+	found->checksum_failures = checksum_failures(InvalidOid);
 	foreach(lc, databases)
-		found |= has_checksum_failures(lfirst_oid(lc));
-	mtm_shared->has_damaged_pages = found;
+		found->checksum_failures += checksum_failures(lfirst_oid(lc));
+	mtm_shared->has_damaged_pages = found->backup.damaged || found->checksum_failures > 0;
 	list_free(databases);
 	pgstat_clear_snapshot();
 }
@@ -159,7 +159,7 @@ mtm_resources_poll(void)
 	{
 		due_ms = mtm_lease_clock_ms() + PERIOD_MS;
 		unanswered++;
-		review_checksums(&found.backup);
+		review_checksums(&found);
 		if (!sampling)
 			start_sample();
 	}

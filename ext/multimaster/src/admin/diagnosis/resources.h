@@ -65,6 +65,7 @@ typedef struct MtmResources
 	MtmCertificate certificate[MTM_CERT_KINDS];
 	MtmBackup	backup;
 	bool		unresponsive;	/* a file system hangs, so the above is out of date */
+	int64		checksum_failures;	/* in the replicated databases and the shared catalogs */
 } MtmResources;
 
 /* For programs, and for people */

@@ -17,6 +17,7 @@
 #include "utils/timestamp.h"
 
 #include "replication/commit/commit.h"
+#include "base/compat/server_version.h"
 #include "base/launcher/launcher.h"
 #include "base/node/node.h"
 #include "commands/slots/slots.h"
@@ -323,6 +324,21 @@ risks(bool node)
 }
 
 static void
+decay(bool node)
+{
+	const MtmDiagnosis *r = &mtm_http_snapshot.diagnosis;
+
+	gauge("mtm_checksum_failures", "Failed page checksums in the replicated databases and shared catalogs.",
+		  !node ? UNKNOWN : (double) r->resources.checksum_failures);
+	gauge("mtm_xid_age", "Age of the oldest unfrozen transaction ID.", !node ? UNKNOWN : r->xid_age);
+	gauge("mtm_multixact_age", "Age of the oldest multixact.", !node ? UNKNOWN : r->multixact_age);
+	gauge("mtm_near_wraparound", "1 if the node is close to transaction ID or multixact wraparound.",
+		  !node ? UNKNOWN : mtm_problem_count(r, "near_wraparound"));
+	gauge("mtm_minor_versions_differ", "1 if the connected nodes run different minor releases of PostgreSQL.",
+		  !node ? UNKNOWN : mtm_problem_count(r, "minor_versions_differ"));
+}
+
+static void
 disks(const MtmResources *r)
 {
 	static const char *const gauges[][2] = {
@@ -474,13 +490,15 @@ mtm_http_metrics(StringInfo to)
 	gauge("pg_replication_lag_seconds", "Replay lag of a physical standby.", s->standby ? s->replay_lag_us / 1e6 : 0);
 	family("mtm_build_info", "gauge", "1, with the versions as labels.");
 	series("mtm_build_info", psprintf(",version=\"%d.%d.%d\",postgresql=\"%s\"", MTM_PRODUCT_VERSION / 10000,
-									  MTM_PRODUCT_VERSION / 100 % 100, MTM_PRODUCT_VERSION % 100, PG_VERSION), 1);
+									  MTM_PRODUCT_VERSION / 100 % 100, MTM_PRODUCT_VERSION % 100,
+									  mtm_server_version_text(mtm_server_version())), 1);
 	node_state();
 	cluster(node);
 	log_and_lag(node);
 	throttling(node);
 	comparison(node);
 	risks(node);
+	decay(node);
 	disks(&s->diagnosis.resources);
 	certificates_and_backups(&s->diagnosis.resources);
 	failover_slots();

@@ -53,6 +53,7 @@
 #include "utils/timestamp.h"
 
 #include "base/compat/proc.h"
+#include "base/compat/server_version.h"
 #include "base/compat/wait_events.h"
 #include "consensus/raft_log/log.h"
 #include "base/node/node.h"
@@ -724,7 +725,7 @@ open_store(void)
 	pg_atomic_write_u64(&mtm_shared->log_epoch, log_epoch(store));
 	oo.certification_memory = (size_t) mtm_certification_memory * 1024 * 1024;
 	oo.propose_window_bytes = PROPOSE_WINDOW_BYTES;
-	oo.server_version = PG_VERSION_NUM;
+	oo.server_version = mtm_server_version();
 	oo.product_version = MTM_PRODUCT_VERSION;
 	oo.data = mtm_has_database;
 	oo.copied = node.joining;

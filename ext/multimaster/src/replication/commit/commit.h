@@ -127,6 +127,7 @@ extern void mtm_two_phase_finish(const char *name, bool commit);
 
 typedef struct MtmPrepared
 {
+	TransactionId xid;
 	char	   *gid;
 	Oid			owner;
 	Oid			database;

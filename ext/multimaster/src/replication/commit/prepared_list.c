@@ -19,6 +19,7 @@
 #include "commit.h"
 
 /* Columns of pg_prepared_xact() */
+#define COLUMN_XID			1
 #define COLUMN_GID			2
 #define COLUMN_OWNER		4
 #define COLUMN_DATABASE		5
@@ -52,6 +53,7 @@ mtm_prepared_list(void)
 			break;
 		row = mtm_datum_row(datum);
 		prepared = palloc(sizeof(*prepared));
+		prepared->xid = DatumGetTransactionId(GetAttributeByNum(row, COLUMN_XID, &isnull));
 		prepared->gid = TextDatumGetCString(GetAttributeByNum(row, COLUMN_GID, &isnull));
 		prepared->owner = DatumGetObjectId(GetAttributeByNum(row, COLUMN_OWNER, &isnull));
 		prepared->database = DatumGetObjectId(GetAttributeByNum(row, COLUMN_DATABASE, &isnull));
