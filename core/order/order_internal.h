@@ -23,6 +23,7 @@
 #include "../lock/lock_server.h"
 #include "../serial/marks.h"
 #include "order.h"
+#include "roster.h"
 
 /* Work done in one flush before the driver gets to its other duties */
 #define ORDER_DECIDE_ENTRIES	4096
@@ -200,9 +201,6 @@ struct order_reads
 };
 
 /* ---- leased reads ---- */
-
-/* E6: the roster is repeated after so many entries.  A start reads twice as many, for those that leaders add. */
-#define ORDER_ROSTER_ENTRIES	UINT64_C(4096)
 
 /* These values are in the log */
 enum order_seat_state

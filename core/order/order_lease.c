@@ -125,6 +125,14 @@ decode_roster(uint64_t index, const struct raft_entry *entry, struct order_roste
 	return true;
 }
 
+bool
+order_entry_is_roster(const struct raft_entry *entry)
+{
+	struct order_roster roster;
+
+	return decode_roster(0, entry, &roster);
+}
+
 static void
 append_roster(struct order *o, const struct order_roster *roster)
 {

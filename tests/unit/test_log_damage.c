@@ -348,6 +348,103 @@ test_spliced(void **state)
 	}
 }
 
+/* Entry 2 is a configuration, which must outlive its segment */
+static unsigned
+make_segments(uint64_t *firsts, struct saved_dir *saved)
+{
+	struct log_store *ls = open_with(&small);
+	unsigned	n = 0;
+
+	append_range(ls, 1, 1, 1, 1);
+	append(ls, 2, 1, RAFT_ENTRY_CONFIG, 10);
+	append_range(ls, 3, 300, 1, 10);
+	assert_ok(ls, log_save_vote(ls, 7, 3));
+	for (uint64_t first = 1; first != 0; first = log_next_segment(ls, first))
+		firsts[n++] = first;
+	log_close(ls);
+	assert_int_equal(n, count_files(dir, ".seg"));
+	assert_true(n > 3);
+	save_dir(dir, saved);
+	return n;
+}
+
+/* A strict start finds the entries from first on, and all that a member has promised */
+static void
+check_rest(uint64_t first)
+{
+	struct log_store *ls = open_with(&small);
+	const void *config;
+	uint32_t	len;
+	uint64_t	number;
+	uint8_t		vote;
+
+	assert_int_equal(log_first(ls), first);
+	assert_int_equal(log_last(ls), 301);
+	assert_int_equal(log_term(ls, first - 1), 1);
+	check_range(ls, first, 301, 1);
+	assert_true(log_config_at(ls, first - 1, &config, &len, &number));
+	assert_true(number == 2 && len == 10);
+	log_load_vote(ls, &number, &vote);
+	assert_true(number == 7 && vote == 3);
+	log_close(ls);
+}
+
+/* Each kind of damage in each segment: all but the last one can be discarded, and only on request */
+static void
+test_discard(void **state)
+{
+	enum {RECORD, HEADER, SIZE, MISSING, KINDS};
+	struct log_options opt = small;
+	struct saved_dir saved;
+	uint64_t	firsts[64];
+	const unsigned n = make_segments(firsts, &saved);
+
+	opt.skip_damage = true;
+	for (unsigned round = 0; round < n * KINDS; round++)
+	{
+		const unsigned i = round / KINDS;
+		const unsigned kind = round % KINDS;
+		struct log_error error;
+		struct raft_entry entry;
+		struct log_store *ls;
+		char		name[32];
+		char		path[512];
+		unsigned	spares;
+
+		restore_dir(dir, &saved);
+		snprintf(name, sizeof(name), "%016llx.seg", (unsigned long long) firsts[i]);
+		snprintf(path, sizeof(path), "%s/%s", dir, name);
+		if (kind == RECORD || kind == HEADER)
+			poke(dir, name, "rotten", 6, kind == RECORD ? 4100 : 20);
+		else
+			assert_int_equal(kind == SIZE ? truncate(path, 8192) : unlink(path), 0);
+
+		ls = log_open(dir, &opt, 0, 0, NULL, 0, &error);
+		assert_int_equal(count_files(dir, ".seg"), n - (kind == MISSING));
+		if (i == n - 1)
+		{
+			assert_null(ls);
+			assert_int_equal(error.status, LOG_CORRUPT);
+			continue;
+		}
+		assert_non_null(ls);
+		assert_int_equal(error.status, kind == RECORD || (kind == MISSING && i == 0) ? LOG_OK : LOG_CORRUPT);
+		assert_int_equal(log_read(ls, firsts[i], &entry), kind == RECORD ? LOG_CORRUPT : LOG_NOT_THERE);
+		assert_int_equal(kind == RECORD ? log_next_segment(ls, firsts[i]) : log_first(ls), firsts[i + 1]);
+		assert_int_equal(log_discard(ls, firsts[i + 1] + 1), LOG_NOT_THERE);
+		assert_int_equal(log_discard(ls, 301), LOG_NOT_THERE);
+
+		spares = count_files(dir, ".spare");
+		assert_ok(ls, log_discard(ls, firsts[i + 1]));
+		assert_int_equal(count_files(dir, ".seg"), n - i - 1);
+		assert_int_equal(count_files(dir, ".spare"), spares);
+		append_range(ls, 301, 301, 1, 1);
+		log_close(ls);
+		check_rest(firsts[i + 1]);
+	}
+	free_saved(&saved);
+}
+
 int
 main(int argc, char **argv)
 {
@@ -358,6 +455,7 @@ main(int argc, char **argv)
 		cmocka_unit_test_setup_teardown(test_torn_tail, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_torn_hole, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_spliced, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_discard, setup, teardown),
 	};
 
 	if (argc > 1)

@@ -18,6 +18,7 @@
 #include "replication/commit/commit.h"
 #include "commands/xid/xid.h"
 #include "consensus/worker/consensus.h"
+#include "consensus/worker/salvage.h"
 #include "commands/ddl/ddl.h"
 #include "commands/sequence/sequence.h"
 #include "async/journal/journal.h"
@@ -111,15 +112,22 @@ read_history(const struct order *order, uint64 now_ms)
 	if (history.state != HISTORY_READING || now_ms < history.due_ms)
 		return;
 	history.due_ms = now_ms + HISTORY_PERIOD_MS;
+	/* At first, and after a damaged part was discarded together with the ends of some runs */
+	if (history.next < log_first(history.store))
+	{
+		history.next = log_first(history.store);
+		mtm_fragments_forget();
+	}
 	while (history.next <= upto && bytes < HISTORY_BYTES)
 	{
 		unsigned	n;
 		unsigned	i;
+		enum log_status status = log_read_many(history.store, history.next, upto, HISTORY_BYTES, entries, HISTORY_ENTRIES, &n);
 
-		if (log_read_many(history.store, history.next, upto, HISTORY_BYTES, entries,
-						  HISTORY_ENTRIES, &n) != LOG_OK)
+		if (status != LOG_OK)
 		{
-			history.state = HISTORY_FAILED;
+			if (status != LOG_CORRUPT || !mtm_log_salvage(history.store, log_next_segment(history.store, history.next)))
+				history.state = HISTORY_FAILED;
 			return;
 		}
 		for (i = 0; i < n; i++)
@@ -160,7 +168,6 @@ mtm_database_open(const MtmNodeConfig *node, struct log_store *store, uint64 *ap
 						", but the log begins at " UINT64_FORMAT,
 						*applied, (uint64) log_first(store));
 	history.store = store;
-	history.next = log_first(store);
 	history.state = HISTORY_READING;
 	return NULL;
 }

@@ -145,6 +145,12 @@ mtm_fragments_note_entry(uint64 index, uint64 term, const struct wire_entry *e)
 	}
 }
 
+void
+mtm_fragments_forget(void)
+{
+	n_runs = 0;
+}
+
 bool
 mtm_fragments_any(void)
 {

@@ -426,6 +426,8 @@ extern int	mtm_read_timeout;			/* ms */
 extern void mtm_fragments_note(uint64 index, uint64 term, const void *entry, size_t len);
 /* The same, of an entry that is decoded already */
 extern void mtm_fragments_note_entry(uint64 index, uint64 term, const struct wire_entry *e);
+/* The entries that were noted so far are no longer in the log */
+extern void mtm_fragments_forget(void);
 /* Is there anything to be kept? */
 extern bool mtm_fragments_any(void);
 /* Are there fragments of this attempt, which may get an entry or have got one?

@@ -198,6 +198,19 @@ find_segment(struct log_store *ls, uint64_t index)
 	return &ls->segs[low];
 }
 
+uint64_t
+log_next_segment(struct log_store *ls, uint64_t index)
+{
+	const struct log_segment *seg;
+	uint64_t	next;
+
+	log_lock(ls);
+	seg = find_segment(ls, index);
+	next = seg == log_last_segment(ls) ? 0 : seg[1].first;
+	log_unlock(ls);
+	return next;
+}
+
 enum log_status
 log_locate(struct log_store *ls, uint64_t index, struct log_segment **seg_out, uint32_t *off_out)
 {

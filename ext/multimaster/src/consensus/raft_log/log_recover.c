@@ -244,6 +244,20 @@ load_header(struct log_store *ls, uint64_t first, struct log_segment *seg, void 
 }
 
 /*
+ * Forget the segments that precede a damaged or missing one, if that is allowed.
+ * In the middle of a truncation it is not clear which ones are valid.
+ */
+static bool
+skip_damage(struct log_store *ls)
+{
+	if (!ls->opt.skip_damage || ls->n_doomed > 0)
+		return false;
+	ls->n_segs = 0;
+	log_free_config(ls, 0, ls->n_configs);
+	return true;
+}
+
+/*
  * Read all headers.  A segment whose generation is below its predecessor's was
  * superseded by that one in a truncation which a crash cut short.
  */
@@ -260,6 +274,11 @@ load_segments(struct log_store *ls, const struct names *names)
 		uint32_t	config_len = 0;
 
 		status = load_header(ls, names->numbers[i], &seg, &config, &config_len);
+		if (status == LOG_CORRUPT && i + 1 < names->n && skip_damage(ls))
+		{
+			status = LOG_OK;
+			continue;
+		}
 		if (status != LOG_OK)
 			break;
 		if (prev != NULL && seg.gen < prev->gen)
@@ -279,10 +298,9 @@ load_segments(struct log_store *ls, const struct names *names)
 							  "\": a file is missing before entry %llu",
 							  ls->dir, (unsigned long long) seg.first,
 							  (unsigned long long) prev->first, (unsigned long long) seg.first);
-		else if (!log_grow(&ls->segs, ls->n_segs, &ls->max_segs, sizeof(*ls->segs)))
-			status = log_no_memory(ls);
-		else
-			status = log_add_config(ls, seg.config_index, config, config_len);
+		if (status == LOG_OK || skip_damage(ls))
+			status = log_grow(&ls->segs, ls->n_segs, &ls->max_segs, sizeof(*ls->segs)) ?
+				log_add_config(ls, seg.config_index, config, config_len) : log_no_memory(ls);
 		free(config);
 		if (status == LOG_OK)
 		{
@@ -542,11 +560,53 @@ log_open(const char *dir, const struct log_options *opt, uint64_t base_index,
 	log_lock(ls);
 	status = open_log(ls, base_index, base_term, config, config_len);
 	log_unlock(ls);
+	*error = ls->error;
 	if (status != LOG_OK)
 	{
-		*error = ls->error;
 		log_close(ls);
 		return NULL;
 	}
 	return ls;
+}
+
+/* Oldest first, so that after a crash the next start finds the damage again */
+static enum log_status
+remove_below(struct log_store *ls, uint64_t keep_from)
+{
+	struct names segments = {0};
+	struct names spares = {0};
+	char		name[LOG_NAME_BYTES];
+	enum log_status status = list_directory(ls, &segments, &spares);
+
+	for (unsigned i = 0; status == LOG_OK && i < segments.n && segments.numbers[i] < keep_from; i++)
+	{
+		log_segment_name(name, segments.numbers[i]);
+		if (unlinkat(ls->dirfd, name, 0) != 0)
+			status = log_fail_write(ls, errno, "remove", name);
+	}
+	free(segments.numbers);
+	free(spares.numbers);
+	ls->dir_dirty = true;
+	return status == LOG_OK ? log_segment_settle(ls) : status;
+}
+
+enum log_status
+log_discard(struct log_store *ls, uint64_t keep_from)
+{
+	enum log_status status = LOG_IO;
+	unsigned	n = 0;
+
+	log_lock(ls);
+	log_syncer_wait(ls);
+	while (n < ls->n_segs && ls->segs[n].first != keep_from)
+		n++;
+	if (n == ls->n_segs || keep_from > ls->durable + 1)
+		status = log_fail(ls, LOG_NOT_THERE, 0, "no synced log file begins at entry %llu", (unsigned long long) keep_from);
+	else if (!ls->poisoned)
+	{
+		log_forget_segments(ls, n);
+		status = remove_below(ls, keep_from);
+	}
+	log_unlock(ls);
+	return status;
 }

@@ -431,6 +431,22 @@ log_truncate(struct log_store *ls, uint64_t from)
 	return status;
 }
 
+void
+log_forget_segments(struct log_store *ls, unsigned n)
+{
+	unsigned	old = 0;
+
+	for (unsigned i = 0; i < n; i++)
+		free(ls->segs[i].sparse);
+	ls->n_segs -= n;
+	memmove(&ls->segs[0], &ls->segs[n], ls->n_segs * sizeof(*ls->segs));
+
+	/* keep the configuration in force before the first entry */
+	while (old + 1 < ls->n_configs && ls->configs[old + 1].index < log_first_locked(ls))
+		old++;
+	log_free_config(ls, 0, old);
+}
+
 enum log_status
 log_trim_locked(struct log_store *ls, uint64_t keep_from)
 {
@@ -440,16 +456,13 @@ log_trim_locked(struct log_store *ls, uint64_t keep_from)
 	{
 		const struct log_segment gone = ls->segs[0];
 		enum log_status status;
-		unsigned	old;
 
 		if (ls->n_segs < 2 || ls->segs[1].first > keep_from ||
 			ls->segs[1].first > ls->durable + 1)
 			return LOG_OK;
 
 		/* no longer to be read, before its file goes */
-		free(gone.sparse);
-		ls->n_segs--;
-		memmove(&ls->segs[0], &ls->segs[1], ls->n_segs * sizeof(*ls->segs));
+		log_forget_segments(ls, 1);
 
 		/* one after the other: a crash must not leave a gap */
 		status = log_segment_recycle(ls, gone.first, gone.bytes);
@@ -457,14 +470,6 @@ log_trim_locked(struct log_store *ls, uint64_t keep_from)
 			status = log_segment_settle(ls);
 		if (status != LOG_OK)
 			return status;
-
-		/* keep the configuration in force before the first entry */
-		for (old = 0; old + 1 < ls->n_configs; old++)
-		{
-			if (ls->configs[old + 1].index >= log_first_locked(ls))
-				break;
-		}
-		log_free_config(ls, 0, old);
 	}
 	return LOG_OK;
 }

@@ -29,7 +29,8 @@
  *	   and the synced index in any later valid record);
  *	 - corruption otherwise: LOG_CORRUPT; the node must be rebuilt.
  * Records of earlier segments are checked when they are read: LOG_CORRUPT from
- * log_read() and log_read_many() then.
+ * log_read() and log_read_many() then.  Only the caller can know whether such a
+ * segment is still needed; if not, log_discard() removes it.
  *
  *-------------------------------------------------------------------------
  */
@@ -70,12 +71,17 @@ struct log_options
 	uint32_t	tail_bytes;		/* newest records kept in memory, for sending; 0: 4 MB */
 	uint64_t	cluster;		/* must match the files' */
 	bool		must_exist;		/* an empty directory is an error, not a new log */
+	bool		skip_damage;	/* see log_open() */
 };
 
 struct log_store;
 
 /* base_index/base_term: used when the directory is empty: the log starts after
- * that index (0, 0 for a new cluster) with that configuration payload. */
+ * that index (0, 0 for a new cluster) with that configuration payload.
+ *
+ * With skip_damage, the log begins after an older segment that is missing or has
+ * a bad header or size.  The store is returned, but error->status is LOG_CORRUPT
+ * instead of LOG_OK: call log_discard() before any write, or give the store up. */
 extern struct log_store *log_open(const char *dir, const struct log_options *opt,
 								  uint64_t base_index, uint64_t base_term,
 								  const void *config, uint32_t config_len,
@@ -137,6 +143,11 @@ extern uint64_t log_bytes(struct log_store *ls);	/* all segments on disk, withou
  * at most LOG_TRIM_SEGMENTS in a call so that it does not take long. */
 #define LOG_TRIM_SEGMENTS	4
 extern enum log_status log_trim(struct log_store *ls, uint64_t keep_from);
+/* First index of the segment after the one that holds index; 0 if there is none */
+extern uint64_t log_next_segment(struct log_store *ls, uint64_t index);
+/* Like log_trim() up to the first index of a segment, but removes all earlier files
+ * at once, including those that log_open() has skipped, and reuses none of them. */
+extern enum log_status log_discard(struct log_store *ls, uint64_t keep_from);
 extern enum log_status log_save_vote(struct log_store *ls, uint64_t term, uint8_t vote);
 extern void log_load_vote(struct log_store *ls, uint64_t *term, uint8_t *vote);
 extern const struct log_error *log_last_error(const struct log_store *ls);

@@ -6,7 +6,7 @@
  *	 log_store.c		open state, append, sync, truncate, trim
  *	 log_tail.c			newest records in memory, in disk format
  *	 log_segment.c		segment files: spares, a new one, recycling
- *	 log_recover.c		log_open()
+ *	 log_recover.c		log_open(), log_discard()
  *	 log_read.c			reading back, terms, configurations
  *	 log_vote.c			vote and mark files
  *	 log_syncer.c		the thread of log_sync_start(), and the lock
@@ -232,6 +232,8 @@ extern void log_disk_end(struct log_store *ls);
 /* log_store.c */
 /* *bytes: size of the records that were waiting */
 extern enum log_status log_sync_locked(struct log_store *ls, uint64_t upto, uint64_t *bytes);
+/* Drop the oldest n segments from memory; at least one must remain */
+extern void log_forget_segments(struct log_store *ls, unsigned n);
 extern enum log_status log_trim_locked(struct log_store *ls, uint64_t keep_from);
 extern enum log_status log_fail(struct log_store *ls, enum log_status status, int os_errno,
 								const char *fmt,...) __attribute__((format(printf, 4, 5)));

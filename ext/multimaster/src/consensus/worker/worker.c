@@ -71,6 +71,7 @@
 #include "retention.h"
 #include "received.h"
 #include "renewal.h"
+#include "salvage.h"
 #include "stranger.h"
 
 #define SEGMENT_BYTES			(16 * 1024 * 1024)
@@ -247,7 +248,12 @@ op_log_append(void *arg, uint64_t first, const struct raft_entry *entries, unsig
 static bool
 op_log_entry(void *arg, uint64_t index, struct raft_entry *entry)
 {
-	return log_ok(log_read(store, index, entry));
+	const enum log_status status = log_read(store, index, entry);
+
+	/* order_create() reads applied entries too, and is repeated if they could be discarded */
+	if (status == LOG_CORRUPT && order == NULL && !stopped && mtm_log_salvage(store, log_next_segment(store, index)))
+		return false;
+	return log_ok(status);
 }
 
 static void
@@ -651,7 +657,8 @@ open_log(struct log_error *error)
 		.tail_bytes = TAIL_BYTES,
 		.cluster = node.cluster,
 		/* With a new log, this member could help elect a leader that lacks acknowledged commits. */
-		.must_exist = node.has_files
+		.must_exist = node.has_files,
+		.skip_damage = true
 	};
 
 	for (bool first = true;; first = false)
@@ -675,6 +682,7 @@ open_store(void)
 	struct log_error error;
 	struct order_options oo = {0};
 	uint64		applied;
+	uint64		first;
 	const char *misfit;
 
 	store = open_log(&error);
@@ -691,6 +699,11 @@ open_store(void)
 	}
 
 	misfit = mtm_database_open(&node, store, &applied);
+	if (error.status == LOG_CORRUPT && (misfit != NULL || !mtm_log_salvage(store, log_first(store))))
+	{
+		stop_for_log_error(&error);
+		return;
+	}
 	if (misfit)
 	{
 		stop_consensus(psprintf("%s; %srebuild needed", misfit,
@@ -729,7 +742,13 @@ open_store(void)
 	oo.product_version = MTM_PRODUCT_VERSION;
 	oo.data = mtm_has_database;
 	oo.copied = node.joining;
-	order = order_create(&oo, &ops, NULL, mtm_clock_ms());
+	do
+	{
+		first = log_first(store);
+		order_free(order);
+		order = NULL;
+		order = order_create(&oo, &ops, NULL, mtm_clock_ms());
+	} while (log_first(store) != first);	/* see op_log_entry() */
 	if (order == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OUT_OF_MEMORY),
