@@ -20,6 +20,7 @@
 #include "../proxy/drain.h"
 #include "../server/connection.h"
 #include "../server/failover_slots.h"
+#include "../status/obstacles.h"
 
 #define LABEL			"changed_by = restart"
 #define CLOSED_WAIT_S	2
@@ -116,24 +117,14 @@ check_spare(struct drain *d)
 	return MTM_EXIT_REFUSED;
 }
 
-/* Would d->node come back?  Only its files can be checked if it has an older release. */
+/* Can d->node restart without --restart-command? */
 static enum mtm_exit
-check_start(struct drain *d, const struct facts *f, bool in_place)
+check_in_place(struct drain *d, const struct facts *f)
 {
 	const char *obstacle = "not be able to restart itself before its extension is updated to 1.8; use --restart-command";
-	const char *sql = text_format("SELECT coalesce((SELECT format('not start: %%s, line %%s: %%s', sourcefile, sourceline, error)"
-								  "  FROM pg_file_settings WHERE name IS NULL AND sourcefile IS NOT NULL LIMIT 1),"
-								  " (SELECT format('not start: pg_hba.conf, line %%s: %%s', line_number, error) FROM pg_hba_file_rules WHERE type IS NULL LIMIT 1),"
-								  " (SELECT 'listen on another port than the other nodes expect' FROM pg_file_settings f JOIN pg_settings s USING (name)"
-								  "  WHERE name = 'port' AND error IS NOT NULL AND source <> 'command line' LIMIT 1), %s)",
-								  f->can_restart ? text_format("mtm.restart_obstacle('%d')", in_place) : "NULL");
-	enum mtm_exit rc = in_place && !f->can_restart ? MTM_EXIT_OK : drain_ask(d, sql, &obstacle);
+	enum mtm_exit rc = f->can_restart ? drain_ask(d, "SELECT mtm.restart_obstacle(true)", &obstacle) : MTM_EXIT_OK;
 
-	if (rc != MTM_EXIT_OK || obstacle[0] == '\0')
-		return rc;
-	fail(MTM_EXIT_CONFIG, "node %d would %s", d->node->id, obstacle);
-	hint("No node was restarted. Remove the cause, and run the command again.");
-	return MTM_EXIT_CONFIG;
+	return rc != MTM_EXIT_OK || obstacle[0] == '\0' ? rc : fail(MTM_EXIT_CONFIG, "node %d would %s", d->node->id, obstacle);
 }
 
 /* Two commands at once must not stop two nodes.  Each has set its label before it looks for the other's. */
@@ -279,6 +270,7 @@ make_plan(const struct invocation *inv, struct drain *d, struct plan *plan)
 {
 	const int	writer = d->view.leader != 0 ? d->view.leader : d->view.node[0].id;
 	bool		resumes = false;
+	uint32_t	stopping = 0;
 	enum mtm_exit rc = MTM_EXIT_OK;
 
 	for (int i = 0; i < d->view.n && rc == MTM_EXIT_OK; i++)
@@ -298,9 +290,16 @@ make_plan(const struct invocation *inv, struct drain *d, struct plan *plan)
 		resumes |= f.labeled;
 		plan->wanted[node.id] = f.pending || !option_given(inv, OPT_PENDING);
 		plan->stage[node.id] = f.labeled ? UNFINISHED : !plan->wanted[node.id] ? NEVER : node.id == writer ? WRITER : ORDINARY;
-		if (plan->wanted[node.id] && (rc = drain_check_proxies(d)) == MTM_EXIT_OK)
-			rc = check_start(d, &f, !option_given(inv, OPT_RESTART_COMMAND));
+		if (!plan->wanted[node.id])
+			continue;
+		stopping |= 1U << node.id;
+		if ((rc = drain_check_proxies(d)) == MTM_EXIT_OK && !option_given(inv, OPT_RESTART_COMMAND))
+			rc = check_in_place(d, &f);
 	}
+	if (rc == MTM_EXIT_OK && stopping != 0)
+		rc = obstacles_check(&d->view, stopping, d->allow_downtime ? OBSTACLES_START : OBSTACLES_START | OBSTACLES_LOGIN | OBSTACLES_LINK);
+	if (rc == MTM_EXIT_CONFIG || rc == MTM_EXIT_REFUSED)
+		hint("No node was restarted. Remove the cause, and run the command again.");
 	/* an unfinished node can take over only after its turn */
 	for (d->node = d->view.node; d->node < d->view.node + d->view.n && rc == MTM_EXIT_OK && !resumes; d->node++)
 		if (plan->wanted[d->node->id])

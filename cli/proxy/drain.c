@@ -19,6 +19,7 @@
 #include "../server/failover_slots.h"
 #include "../server/links.h"
 #include "../server/sandbox.h"
+#include "../status/obstacles.h"
 #include "../status/unreplicated.h"
 #include "sandbox_proxy.h"
 
@@ -170,6 +171,16 @@ drain_successor(const struct drain *d)
 		if (node != d->node && takes_clients(node) && (best == 0 || (unsuitable >> best & 1) > (unsuitable >> node->id & 1)))
 			best = node->id;
 	return best;
+}
+
+enum mtm_exit
+drain_check_return(const struct drain *d)
+{
+	enum mtm_exit rc = d->allow_downtime ? MTM_EXIT_OK : obstacles_check(&d->view, 1U << d->node->id, OBSTACLES_START | OBSTACLES_LOGIN);
+
+	if (rc != MTM_EXIT_OK)
+		hint("Remove the cause first, or use --allow-downtime if node %d will keep running.", d->node->id);
+	return rc == MTM_EXIT_CONFIG ? MTM_EXIT_REFUSED : rc;
 }
 
 enum mtm_exit

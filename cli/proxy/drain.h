@@ -69,6 +69,8 @@ extern enum mtm_exit drain_proxies_ready(struct drain *d);
 
 /* Would the cluster keep a majority and its failover slots without the node?  Errors are printed. */
 extern enum mtm_exit drain_check_remaining(struct drain *d);
+/* Would the node return if it were stopped?  Errors are printed. */
+extern enum mtm_exit drain_check_return(const struct drain *d);
 /* The node that should lead when this one does not; 0: there is none */
 extern int	drain_successor(const struct drain *d);
 

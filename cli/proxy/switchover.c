@@ -116,6 +116,8 @@ run_switchover(const struct invocation *inv)
 		return rc;
 	to = choose_successor(&d, option_text(inv, OPT_TO, NULL));
 	rc = to == 0 ? MTM_EXIT_REFUSED : drain_check_remaining(&d);
+	if (rc == MTM_EXIT_OK)
+		rc = drain_check_return(&d);
 	move = d.view.leader != to && (d.view.leader == d.node->id || option_given(inv, OPT_TO));
 	if (rc == MTM_EXIT_OK && move && d.view.leader == 0 && !d.view.eventual)
 		rc = fail(MTM_EXIT_REFUSED, "the cluster has no leader at the moment, so node %d cannot take over; retry", to);
@@ -144,6 +146,8 @@ run_node_drain(const struct invocation *inv)
 	if (rc == MTM_EXIT_OK && !d.allow_downtime && !links_suffice(d.view.conn, d.view.timeout_ms, &status, d.node->id))
 		rc = MTM_EXIT_REFUSED;
 	if (rc == MTM_EXIT_OK)
+		rc = drain_check_return(&d);
+	if (rc == MTM_EXIT_OK)
 		rc = drain_steps(&d, d.view.leader == d.node->id ? drain_successor(&d) : 0);
 	drain_close(&d);
 	return rc;
@@ -158,6 +162,8 @@ run_node_maintenance(const struct invocation *inv)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	rc = drain_check_remaining(&d);
+	if (rc == MTM_EXIT_OK)
+		rc = drain_check_return(&d);
 	if (rc == MTM_EXIT_OK && !d.ignore_sessions && strcmp(d.node->service ? d.node->service : "", "active") == 0)
 	{
 		rc = fail(MTM_EXIT_REFUSED, "node %d is in active service: its clients would be disconnected", d.node->id);

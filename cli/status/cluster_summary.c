@@ -155,8 +155,14 @@ risk_concern(const struct problem *risk)
 		return NULL;
 	if (strcmp(risk->code, "cannot_connect") == 0 || strcmp(risk->code, "cannot_log_in") == 0)
 		return "not all of them could be checked";
-	if (strcmp(risk->code, "endpoint_down") == 0 || strcmp(risk->code, "setting_rejected") == 0)
+	if (strcmp(risk->code, "start_obstacle") == 0)
+		return "a node would not return after a restart";
+	if (strcmp(risk->code, "access_rules_differ") == 0 || strcmp(risk->code, "endpoint_down") == 0 || strcmp(risk->code, "setting_rejected") == 0)
 		return "a node's configuration needs attention";
+	if (strcmp(risk->code, "damaged_pages") == 0)
+		return "a node has damaged pages";
+	if (strcmp(risk->code, "near_wraparound") == 0)
+		return "a node is close to wraparound";
 	if (strncmp(risk->code, "backup_", 7) == 0)
 		return "a node's backups need attention";
 	if (strncmp(risk->code, "disk_", 5) == 0)

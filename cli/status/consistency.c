@@ -71,7 +71,7 @@ consistency_problems(const struct consistency *c, struct problems *problems)
 		problem_add(problems, "consistency_too_weak", SEVERITY_NOTICE, 0,
 					text_format("Nodes %s have used %s in the last 24 hours, and not always with strict consistency: %s.",
 								nodes, features[i].title, features[i].risk),
-					strcmp(c->level, "strict") != 0 ? "run SELECT mtm.set_consistency('strict'), then reconnect the application" :
+					strcmp(c->level, "strict") != 0 ? "Run \"SELECT mtm.set_consistency('strict')\", then reconnect the application." :
 					text_format("reconnect older sessions, and check for roles or sessions that set multimaster.%s", features[i].name));
 	}
 }

@@ -54,11 +54,11 @@ static const char *
 command(const struct problems *list, const PGresult *result, int row, int column)
 {
 	const char *text = PQgetvalue(result, row, column);
-	int			length = (int) strlen(text) - (int) strlen(TARGET_PLACEHOLDER);
+	const char *done = "";
 
-	if (list->target != NULL && length >= 0 && strcmp(text + length, TARGET_PLACEHOLDER) == 0)
-		return text_format("%.*s%s", length, text, list->target);
-	return PQgetisnull(result, row, column) ? NULL : text_copy(text);
+	for (const char *at; list->target != NULL && (at = strstr(text, TARGET_PLACEHOLDER)) != NULL; text = at + strlen(TARGET_PLACEHOLDER))
+		done = text_format("%s%.*s%s", done, (int) (at - text), text, list->target);
+	return PQgetisnull(result, row, column) ? NULL : text_format("%s%s", done, text);
 }
 
 /* One that a later release has added must not pass for harmless */

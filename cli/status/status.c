@@ -190,10 +190,12 @@ use_sandbox_commands(struct cluster_state *state, const char *sandbox)
 	for (const struct member_state *m = state->member; m < state->member + state->n; m++)
 	{
 		struct problem *down = m->answers ? NULL : problem_by_code(&state->problems, "unreachable", m->id);
+		const char *server = text_format("%s %s", text_command_word(sandbox), strcmp(m->kind, "referee") == 0 ? "referee" : text_format("%d", m->id));
 
-		if (down != NULL || (down = problem_by_code(&state->problems, "disabled", m->id)) != NULL)
-			down->remedy = text_format("mtm sandbox start %s %s", text_command_word(sandbox),
-									   strcmp(m->kind, "referee") == 0 ? "referee" : text_format("%d", m->id));
+		if (down != NULL)
+			down->remedy = text_format("mtm sandbox start %s", server);
+		else if ((down = problem_by_code(&state->problems, "disabled", m->id)) != NULL)
+			down->remedy = text_format("Fix the cause, run \"mtm sandbox stop %1$s\", then: mtm sandbox start %1$s", server);
 	}
 }
 

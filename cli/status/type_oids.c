@@ -66,6 +66,7 @@ type_oids_compare(const char *types, PGconn *conn, const char *database, int nod
 							"their values when it changes nodes.", state->status.id, node, names),
 				text_format(state->status.eventual ?
 							"remove node %d and join it again through node %d, then restart the applications" :
-							"run mtm node rebuild on node %d with node %d as the source, then restart the applications",
+							"Run \"mtm node rebuild %1$d --allow-online --dir DATADIR --from CONNINFO\" on the machine of node %1$d, "
+							"with node %2$d as the source. Then restart the applications.",
 							node, state->status.id));
 }

@@ -71,6 +71,8 @@ with_proxies(const struct upgrade *u, enum mtm_exit (*work) (const struct upgrad
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	rc = work ? work(u, &d) : check_others(&d);
+	if (rc == MTM_EXIT_OK && work == NULL)
+		rc = drain_check_return(&d);
 	drain_close(&d);
 	return rc;
 }

@@ -445,6 +445,7 @@ struct wire_figures
 	/* from WIRE_DUPLICATES_SINCE on */
 	uint32_t	duplicates;		/* a bit for each member of which it turns a second server away */
 	bool		has_damaged_pages;	/* it has found a wrong page checksum */
+	uint8_t		cause;			/* why it is disabled: the driver's, 0 if it is not */
 };
 
 struct wire_status

@@ -354,6 +354,7 @@ encode_status(struct bytes_out *out, const struct wire_status *s, uint8_t versio
 		return;
 	bytes_out32(out, s->figures.duplicates);
 	bytes_out8(out, s->figures.has_damaged_pages);
+	bytes_out8(out, s->figures.cause);
 }
 
 static void
@@ -764,6 +765,7 @@ decode_status(struct bytes_in *in, struct wire_status *s, uint8_t version)
 		return;
 	s->figures.duplicates = bytes_in32(in);
 	s->figures.has_damaged_pages = bytes_in_bool(in);
+	s->figures.cause = bytes_in8(in);
 }
 
 static void

@@ -11,7 +11,7 @@ CORE = ../../core
 
 SHARED = $(addprefix admin/functions/,check_peer leave) \
 	$(addprefix base/util/,libraries release row server_stop shared_area waits) \
-	$(addprefix base/node/,copied databases epoch link_cause members node_file position ring settings shared unstarted) \
+	$(addprefix base/node/,cause copied databases epoch link_cause members node_file position ring settings shared unstarted) \
 	$(addprefix base/peer/,host_list member_role node_session own_addresses peer_address peer_connect remote) \
 	$(addprefix consensus/raft_log/,log_format log_io log_raft_ops log_read log_recover log_segment log_store log_syncer \
 		log_tail log_vote) \

@@ -29,6 +29,10 @@ groups:
         expr: mtm_failing_logins > 0
         for: 1m
         annotations: {summary: "A node cannot open new connections to another, so a restart would break their link. Run mtm status."}
+      - alert: StartObstacle
+        expr: mtm_start_obstacle == 1
+        for: 5m
+        annotations: {summary: "A node would not start or replicate after a restart. Run mtm status."}
       - alert: ApplyLag
         expr: mtm_apply_lag_seconds > 10
         for: 1m

@@ -237,6 +237,7 @@ sample_status(uint64_t *rng, struct wire_status *st)
 	st->figures.links = some32(rng);
 	st->figures.duplicates = some32(rng);
 	st->figures.has_damaged_pages = sample_below(rng, 2) != 0;
+	st->figures.cause = (uint8_t) sample_below(rng, 256);
 	st->figures.divergence.stopped_at = some64(rng);
 	st->figures.divergence.vote = some32(rng);
 	st->figures.divergence.unacknowledged = some32(rng);

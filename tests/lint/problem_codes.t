@@ -1,4 +1,5 @@
-# Every problem code in the sources is documented with its severity, and no other is.
+# Every problem code in the sources is documented with its severity, and no other is.  A test runs its remedy as printed,
+# or no_command.txt says why there is nothing to run.
 
 use strict;
 use warnings;
@@ -36,5 +37,12 @@ for my $file (glob "$top/ext/multimaster/src/admin/diagnosis/*.c $top/cli/*/*.c"
 cmp_ok(scalar(keys %reported), '>', 30, keys(%reported) . ' codes');
 is_deeply([ sort keys %documented ], [ sort keys %reported ], 'docs/reference/problems.md has exactly those');
 is(join("\n", @wrong), '', 'with their severities');
+
+my %followed = map { $_ => 1 } map { slurp($_) =~ /^[^#\n]*\bfollow_remedy\([\w\$]+,\s*'(\w+)'/mg } glob "$top/tests/t/*/*.t";
+my %excused = slurp("$FindBin::Bin/no_command.txt") =~ /^(\w+) +(\S.*)$/mg;
+
+note keys(%followed) . ' remedies are run, and ' . keys(%excused) . ' codes have no command';
+is(join(' ', grep { !$followed{$_} && !$excused{$_} } sort keys %reported), '', 'each has a call of follow_remedy(), or a line in no_command.txt');
+is(join(' ', grep { $followed{$_} || !$reported{$_} } sort keys %excused), '', 'no such line is obsolete');
 
 done_testing;

@@ -16,6 +16,8 @@
 #	on => N			where SQL runs, a node or a connection string; the problem's node by default
 #	first => sub	what the remedy asks for in words, such as fixing the cause; runs before the commands
 #	between => sub	runs after each command, with its text
+#	environment => TEXT	assignments of variables, in the shell's syntax, for the mtm commands
+#	stays => 1		the problem reports past events, or the command only limits the damage
 #	exit => CODE	the exit code of "mtm status" afterwards, if the test leaves another problem; undef for any
 #
 # lint/problem_codes.t requires a call of follow_remedy() for each code whose remedy has a command.
@@ -74,12 +76,17 @@ sub _commands
 
 sub _run
 {
-	my ($c, $command, $on) = @_;
+	my ($c, $command, $on, $environment) = @_;
 
 	return MtmCommand::psql($on =~ /^\d+$/ ? $c->uri($on) : $on, $command) if $command =~ /^$SQL /;
 
-	# Like a user, it answers questions with yes.
-	my @result = MtmCluster::run_program('sh', '-c', "mtm() { \"\$0\" \"\$@\"; }; echo yes | $command", $mtm);
+	# Without a terminal, a question is answered by repeating the command as its hint says.
+	my @result;
+	for my $line ($command, "$command --yes")
+	{
+		@result = MtmCluster::run_program('sh', '-c', "mtm() { $environment \"\$0\" \"\$@\"; }; $line </dev/null", $mtm);
+		last if $result[1] !~ /confirmation is required, but there is no terminal/;
+	}
 	open_logs();
 	return @result;
 }
@@ -93,7 +100,7 @@ sub follow_remedy
 	my $problem = await_problem($c, $code, %options);
 	my $node = $problem->{node} // $options{ask} // 1;
 	my $remedy = $problem->{ $options{field} // 'remedy' } // '';
-	my %fill = (defined $c ? (DATADIR => $c->data_directory($node)) : (), %{ $options{fill} // {} });
+	my %fill = (defined $c ? (DATADIR => "$c->{dir}/node$node") : (), %{ $options{fill} // {} });
 	my @commands = _commands($remedy);
 	my $expected = exists $options{exit} ? $options{exit} : 0;
 	my ($output, $exit, $left, $all) = ('');
@@ -103,12 +110,12 @@ sub follow_remedy
 	for my $command (@commands)
 	{
 		$command =~ s/(?<![\w\/])\Q$_\E(?![\w\/])/$fill{$_}/g for keys %fill;
-		my ($result, $text) = _run($c, $command, $options{on} // $node);
+		my ($result, $text) = _run($c, $command, $options{on} // $node, $options{environment} // '');
 		is($result, 0, "$code: " . ($command =~ s/ (?:-d|--dir|--sandbox) .*//sr)) or diag("$command\n$text");
 		$output .= $text;
 		$options{between}->($command) if $options{between};
 	}
-	ok(poll_until(sub { ($exit, $left, $all) = _status($c, $code, \%options); return !@$left && $exit == ($expected // $exit) }),
+	ok(poll_until(sub { ($exit, $left, $all) = _status($c, $code, \%options); return ($options{stays} || !@$left) && $exit == ($expected // $exit) }),
 		"$code: the problem is gone") or diag("exit code $exit: " . encode_json($all));
 	$c->compare_nodes if defined $c && defined $expected && $expected == 0;
 	return $output;

@@ -460,6 +460,7 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 			assert_true(t->figures.links == (b->version >= WIRE_LINKS_SINCE ? s->figures.links : 0));
 			assert_true(t->figures.duplicates == (b->version >= WIRE_DUPLICATES_SINCE ? s->figures.duplicates : 0));
 			assert_true(t->figures.has_damaged_pages == (b->version >= WIRE_DUPLICATES_SINCE && s->figures.has_damaged_pages));
+			assert_true(t->figures.cause == (b->version >= WIRE_DUPLICATES_SINCE ? s->figures.cause : 0));
 			assert_true(t->figures.throttled_by == (b->version >= WIRE_FLOW_SINCE ? s->figures.throttled_by : 0));
 			if (b->version >= WIRE_FLOW_SINCE)
 				assert_memory_equal(&t->figures.divergence, &s->figures.divergence, sizeof(s->figures.divergence));

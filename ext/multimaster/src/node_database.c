@@ -78,7 +78,7 @@ mtm_database_prepare(const MtmNodeConfig *node)
 	if (node->eventual)
 		mtm_journal_start(node->has_files);
 	if (node->ended[0] != '\0')
-		mtm_node_disable(node->ended);
+		mtm_node_disable(node->ended_cause, node->ended);
 }
 
 void
@@ -767,6 +767,7 @@ mtm_database_local(const struct order *order, struct order_local *local)
 	mtm_figures_read(&local->figures);
 	local->figures.table_lockers = mtm_lockers_nodes();
 	local->figures.has_damaged_pages = mtm_shared->has_damaged_pages;
+	local->figures.cause = mtm_shared->cause;
 	mtm_throttle_figures(&local->figures);
 	mtm_divergence_read(&local->figures.divergence);
 }

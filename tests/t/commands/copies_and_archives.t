@@ -9,6 +9,7 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 use MtmCluster;
 use MtmCommand;
+use MtmRemedy;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 use Test::More;
 
@@ -117,7 +118,7 @@ mtm_is('node rebuild', 0, qr/WAL archiving is now off on node 3.*command line/s,
 is(psql_ok($third, 'SHOW work_mem'), '9MB', 'the rest of the command line stays');
 ok(-s "$top/third.before-mtm/pg_wal/$waiting", 'WAL that was not archived is kept');
 like((mtm('status', '-d', $c->uri(1)))[1], qr/Node 3 has not archived its WAL since it was rebuilt/, 'status tells');
-psql_ok($third, 'ALTER SYSTEM RESET mtm.archive_wanted', 'SELECT pg_reload_conf()');
+follow_remedy($c, 'archiving_off', on => $third, exit => undef);
 ok(poll_until(sub { (mtm('status', '-d', $c->uri(1)))[1] !~ /archive/ }), 'until it is told not to');
 stop_and_check('third', 'rebuilt');
 is(shell('cksum own/*'), $own, 'nor in its former one');

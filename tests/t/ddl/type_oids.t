@@ -7,6 +7,7 @@ use lib "$FindBin::Bin/..";
 
 use JSON::PP;
 use MtmCluster;
+use MtmRemedy;
 use MtmServer qw(pg_program run_as_server);
 use Test::More;
 
@@ -155,5 +156,6 @@ $c->query(1, 'SELECT count(pg_nextoid($$pg_class$$, $$oid$$, $$pg_class_oid_inde
 $c->query(1, 'SET multimaster.equal_type_oids = off; CREATE DOMAIN "as before" AS int');
 $c->sync;
 is_deeply(status(), [ 0, '2: public."as before"', '3: public."as before", public.unlucky' ], 'mtm status names the types that differ, and succeeds');
+follow_remedy($c, 'type_oids_differ', node => 3, fill => { CONNINFO => "'" . $c->home->uri(1) . "'" });
 
 done_testing();

@@ -6,6 +6,7 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 
 use MtmCluster;
+use MtmRemedy;
 use Test::More;
 
 my $c = MtmCluster->new(all_databases => 1, set => [ 'max_worker_processes=12', 'max_connections=200', 'multimaster.heartbeat_recv_timeout=10s' ]);
@@ -29,7 +30,7 @@ $_->everywhere_is("SELECT count(*), (SELECT count(*) FROM pg_index WHERE indreli
 
 my $recommended = "SELECT remedy FROM mtm.problems() WHERE code = 'workers_evicted'";
 poll_until(sub { $_->query('UPDATE t SET v = v WHERE v = 1') for @sessions; $c->query(1, $recommended) });
-like($c->query(1, $recommended), qr/max_worker_processes to 48/, 'the status recommends more slots');
+like($c->query(1, $recommended), qr/max_worker_processes=48/, 'the status recommends more slots');
 
 my $blocker = $databases[0]->session(2);
 $blocker->query('BEGIN; UPDATE t SET v = v');
@@ -40,7 +41,9 @@ is($sessions[3]->state('CREATE INDEX CONCURRENTLY ON t (w)'), '', 'a waiting bui
 $blocker->query('ROLLBACK');
 is($sessions[0]->received_state, '', '... and gets it back');
 
+poll_until(sub { $_->query('UPDATE t SET v = v WHERE v = 1') for @sessions; $c->query(1, $recommended) });
 $_->close for @sessions, $blocker;
+follow_remedy($c, 'workers_evicted', node => 1);
 $c->query(1, "DROP DATABASE $_") for @names[ 4 .. $#names ];
 
 done_testing();

@@ -18,6 +18,7 @@ use JSON::PP;
 use MtmAlerts;
 use MtmCluster;
 use MtmHttp;
+use MtmRemedy;
 use MtmServer qw(run_as_server);
 
 my ($c, $top);
@@ -76,7 +77,7 @@ sub certificates
 	kill 'TERM', $c->worker_pid(2, 'http');
 	sleep 4;
 	reports('renewed, but not loaded', 'certificate_expiring certificate_not_loaded', qr/pg_reload_conf/);
-	set("ssl_key_file = '$top/server.key'");
+	follow_remedy($c, 'certificate_not_loaded', first => sub { $c->query(2, "ALTER SYSTEM SET ssl_key_file = '$top/server.key'") });
 	reports('reloaded, with unused authorities in the bundle', '');
 	days_left(authority => 900);
 
@@ -86,13 +87,10 @@ sub certificates
 	$c->start(2);
 	$c->wait_online;
 	reports('the chain, after a restart', 'certificate_expired', qr/CN=middle/);
-	issue('server', 'db', 100, 'old');
-	set();
+	follow_remedy($c, 'certificate_expired', first => sub { issue('server', 'db', 100, 'old') }, exit => 4);
 	reports('the old authority is in use', 'certificate_expiring', qr/certificate authority of node 2/);
 	days_left(authority => 5);
-	issue('old', 'ca', 800);
-	shell('cat old.crt >> bundle.crt');
-	set();
+	follow_remedy($c, 'certificate_expiring', first => sub { issue('old', 'ca', 800); shell('cat old.crt >> bundle.crt') });
 	reports('it is renewed with the same key', '');
 
 	# Relative paths, so that only node 2 has these files
@@ -120,7 +118,7 @@ sub backups
 	set("archive_command = '$mtm backup pgbackrest-push %p'");
 	$c->query(2, 'SELECT pg_switch_wal()');
 	reports('a failed backup', 'backup_fails', qr/last backup of node 2 failed/);
-	shell("rm -f node2/unreadable; PGBACKREST_CONFIG=$top/missing PGUSER=nobody $top/mtm backup run --dir node2");
+	follow_remedy($c, 'backup_fails', first => sub { shell('rm -f node2/unreadable') }, environment => "PGBACKREST_CONFIG=$top/missing PGUSER=nobody");
 	reports('it is repeated with the variables of archive_command', '');
 
 	my $record = 'node2/pg_multimaster/backup';
@@ -133,7 +131,7 @@ sub backups
 	reports('with weekly backups', '');
 	set("archive_command = '$mtm backup pgbackrest-push %p'");
 	reports('with daily ones', 'backup_old', qr/mtm backup run/);
-	poll_until(sub { eval { shell("$mtm backup run --dir node2"); 1 } });
+	follow_remedy($c, 'backup_old');
 	reports('a new backup', '');
 	set("archive_command = 'true'");
 	return like(shell("PATH=/nowhere $top/mtm backup run --dir node2 2>&1 || true"), qr/warning: cannot tell .* which repository/, 'the default is not used silently');
@@ -162,7 +160,12 @@ sub disks
 	shell('rm /mnt/2/filler; mkdir /mnt/2/many; touch $(seq -f /mnt/2/many/%g 100) 2> /dev/null || true');
 	reports('no inodes', 'disk_full', qr/Node 2 has a full disk.* MB of 20 MB free, and 0 of 100 inodes/);
 	is(get('/status') =~ /mtm node drain 2/ ? 1 : 0, $synchronous ? 0 : 1, 'the remedy drains a node that does not drain itself');
-	shell('rm /mnt/2/many/[1-5]');
+	if (!$synchronous)
+	{
+		follow_remedy($c, 'disk_full', stays => 1, exit => 4);
+		follow_remedy($c, 'draining', first => sub { shell('rm /mnt/2/many/[1-5]') }, exit => 4);
+	}
+	shell('rm -f /mnt/2/many/[1-5]');
 	reports('few inodes', 'disk_low', qr/running out of inodes.* 5 of 100 inodes/);
 	shell('rm -r /mnt/2/many');
 	return reports('space is freed', '');

@@ -10,6 +10,7 @@ use Test::More;
 use MtmCluster;
 use MtmCommand;
 use MtmHttp;
+use MtmRemedy;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 
 my $c = MtmCluster->new(nodes => 3, set => ['multimaster.heartbeat_recv_timeout=5s']);
@@ -70,23 +71,27 @@ ok(poll_until(sub { health($_) == 503 }), "the health check of $_ fails") for qw
 mtm_is('verify names the cause', 4, qr/NOT OK: .*not permitted to log in/, qw(standby verify --timeout 1 --dir), dir('cut'));
 is(health('far'), 200, 'an idle cluster is no lag');
 isnt((mtm('status', '-d', $c->uri(1)))[0], 0, 'the status fails');
-psql_ok(uri('paused'), 'SELECT pg_wal_replay_resume()');
+follow_remedy($c, 'standby_frozen', fill => { DATADIR => dir('paused') }, exit => 4, first => sub { psql_ok(uri('paused'), 'SELECT pg_wal_replay_resume()') });
 control('cut', 'stop');
 mtm_is('a connected standby is not forgotten', 6, qr/still connected/, qw(standby forget far -d), $c->uri(1));
-mtm_ok('a lost one is', qw(standby forget cut -d), $c->uri(1));
+follow_remedy($c, 'standby_disconnected', field => 'if_lost');
 problems_are(2, '');
 
 # --- the source is replaced, by a copy of a former standby of its own
 
 my $newest = $c->home->query(3, "SELECT mtm.add_node('host=127.0.0.1 port=$port{paused}')");
 $c->query(3, "SELECT pg_drop_replication_slot('paused')");
+mtm_ok('another standby', qw(standby create --name orphan --from), $c->uri(3), '--dir', dir('orphan'), '--port', $port{cut});
 $c->stop(3);
 mtm_is('no promotion beside the other nodes', 6, qr/node 1 is still running/, qw(standby promote --dir), dir('far'));
 mtm_ok('a rebuild', qw(node rebuild --yes --from), uri('paused'), '--dir', "$c->{dir}/node3");
-problems_are(1, 'far standby_orphaned');
+problems_are(1, 'far standby_orphaned, orphan standby_orphaned');
 ok(poll_until(sub { slurp(dir('far') . '.mtm/server.log') =~ /not the one that the standby was copied from/ }), 'the new server refuses it');
 mtm_is('verify names the cause', 8, qr/not the server that the standby was copied from/, qw(standby verify --dir), dir('far'));
 mtm_is('rejoin does not try its WAL', 0, qr/WAL of node 3 does not continue/, qw(standby rejoin --dir), dir('far'));
+problems_are(1, 'orphan standby_orphaned');
+follow_remedy($c, 'standby_orphaned', fill => { DATADIR => dir('orphan'), CONNINFO => "'" . $c->uri(2) . "'" });
+mtm_ok('it is not needed any more', qw(standby remove --dir), dir('orphan'));
 problems_are(1, '');
 
 # --- promotion

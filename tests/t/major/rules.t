@@ -8,6 +8,7 @@ use lib "$FindBin::Bin/..";
 use MtmCluster;
 use MtmCommand;
 use MtmMajor;
+use MtmRemedy;
 use File::Basename qw(dirname);
 use JSON::PP;
 use MtmServer qw(run_as_server pg_program);
@@ -135,7 +136,7 @@ $c->wait_online;
 $c->query(1, "INSERT INTO t VALUES ('1_000')");
 ok(poll_until(sub { $c->status_of(3) eq 'disabled' }), 'the old node stops');
 upgrade_ok($c, 3);
-cluster_ok($c, 'upgrade', 'finish');
+follow_remedy($c, 'major_upgrade');
 $c->everywhere_is('SELECT sum(s::int) FROM t', 1001, 'all nodes have the value');
 cluster_ok($c, 'verify', '--indexes');
 

@@ -8,6 +8,7 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 use MtmCluster;
 use MtmCommand;
+use MtmRemedy;
 use MtmServer qw(pg_program run_as_server);
 use POSIX ();
 use Test::More;
@@ -124,7 +125,7 @@ ok(poll_until(sub { -e "$dir3/base" }), 'the copy has begun');
 kill 'KILL', -$pid;
 waitpid $pid, 0;
 mtm_is('status', 4, qr/The rebuild of node 3 .* has not finished.*mtm node rebuild/s, 'status', '-d', $c->uri(1));
-like(mtm_ok('a new machine takes the place of node 3', 'node', 'rebuild', 3, '--dir', $dir3, @from, '--yes'),
+like(follow_remedy($c, 'rebuild_unfinished'),
 	qr/resuming the rebuild of node 3 at step "copy"/, 'in spite of an interruption');
 members_are('1 node online, 2 node online, 3 node online', 'under its number');
 

@@ -7,6 +7,7 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 use MtmCluster;
 use MtmCommand;
+use MtmRemedy;
 use MtmHttp;
 use MtmPurgeWorker;
 use MtmServer qw(pg_program run_as_server);
@@ -73,7 +74,7 @@ for my $mode ('synchronous', 'eventual')
 	if ($mode eq 'synchronous')
 	{
 		psql_ok($there, 'ALTER SYSTEM SET shared_preload_libraries = multimaster');
-		mtm_ok('the rebuild needs no --force', qw(node rebuild --yes --dir), $dir, '--from', $c->uri(1));
+		follow_remedy($c, 'restored_copy');
 		$c->query(3, $insert);
 		$c->everywhere_is('SELECT count(*) FROM tokens', 11, 'the node writes again');
 	}

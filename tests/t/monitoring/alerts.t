@@ -27,6 +27,7 @@ my @cases = (
 	[ NodeNotOnline => 60, 'up{job="multimaster"}', 1, 0, 'up{job="other"}' => 0 ],
 	[ LinkBroken => 60, 'mtm_broken_links', 0, 1 ],
 	[ LoginFails => 60, 'mtm_failing_logins', 0, 1 ],
+	[ StartObstacle => 300, 'mtm_start_obstacle', 0, 1 ],
 	[ ApplyLag => 60, 'mtm_apply_lag_seconds', 10, 11 ],
 	[ WritesThrottled => 300, 'mtm_throttled', 0, 1 ],
 	[ WritesStopped => 10, 'mtm_throttle_stopped', 0, 1 ],

@@ -22,6 +22,7 @@
 
 PG_MODULE_MAGIC;
 PG_FUNCTION_INFO_V1(skip_xids);
+PG_FUNCTION_INFO_V1(use_up_xids);
 PG_FUNCTION_INFO_V1(age_multixacts);
 
 extern PGDLLEXPORT void _PG_init(void);
@@ -53,6 +54,17 @@ skip_xids(PG_FUNCTION_ARGS)
 {
 	LWLockAcquire(XidGenLock, LW_EXCLUSIVE);
 	TransamVariables->nextXid.value = ((TransamVariables->nextXid.value + (uint64) PG_GETARG_INT32(0)) | 0xFFFFF) + 1;
+	LWLockRelease(XidGenLock);
+	PG_RETURN_VOID();
+}
+
+/* Goes just beyond the point at which the server refuses new IDs */
+Datum
+use_up_xids(PG_FUNCTION_ARGS)
+{
+	LWLockAcquire(XidGenLock, LW_EXCLUSIVE);
+	TransamVariables->nextXid.value += (uint32) (TransamVariables->xidStopLimit - XidFromFullTransactionId(TransamVariables->nextXid));
+	TransamVariables->nextXid.value = (TransamVariables->nextXid.value | 0xFFFFF) + 1;
 	LWLockRelease(XidGenLock);
 	PG_RETURN_VOID();
 }

@@ -48,7 +48,7 @@ sub overwrite
 }
 
 $c->query(1, 'CREATE TABLE ledger (id int PRIMARY KEY, v text) WITH (autovacuum_enabled = off); INSERT INTO ledger SELECT i, md5(i::text) FROM generate_series(1, 2000) i');
-$c->query(1, "CREATE FUNCTION $_(int) RETURNS void AS '$library' LANGUAGE c") for qw(skip_xids age_multixacts);
+$c->query(1, "CREATE FUNCTION $_(int) RETURNS void AS '$library' LANGUAGE c") for qw(skip_xids use_up_xids age_multixacts);
 for my $node ($c->nodes)
 {
 	my $enable = $c->query($node, 'SHOW data_checksums') eq 'off';
@@ -135,5 +135,16 @@ holds_back('The feedback of a standby', qr/second_site/);
 sub problem_at { my ($age) = @_; return $c->query(2, "SELECT age_multixacts($age); SELECT text FROM mtm.problems() WHERE code = 'near_wraparound'"); }
 ok(poll_until(sub { problem_at(300_000_000) !~ /\w/ && metric(2, 'mtm_multixact_age') == 300_000_000 }), 'a normal age of multixacts is no problem');
 ok(poll_until(sub { problem_at(1_300_000_000) =~ /used 60% of its multixact IDs/ }), 'a high one is');
+
+# --- at the limit, the rollback that would help is queued behind a transaction that needs an ID ---
+
+$c->query(2, "VACUUM FREEZE pg_class");
+$c->query(1, "BEGIN; INSERT INTO ledger VALUES (0); PREPARE TRANSACTION 'forgotten'");
+$c->sync;
+$c->query(2, 'SELECT use_up_xids(0)');
+$c->query(1, 'INSERT INTO ledger VALUES (-1)');
+like(await_problem($c, 'apply_stopped', node => 2)->{problem}, qr/run out of transaction IDs/, '... with the cause');
+follow_remedy($c, 'apply_stopped', node => 2, first => sub { $c->query(1, "ROLLBACK PREPARED 'forgotten'") });
+$c->everywhere_is('SELECT id FROM ledger WHERE id <= 0', -1, 'only the committed row is there');
 
 done_testing();

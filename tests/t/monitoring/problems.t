@@ -10,6 +10,7 @@ use JSON::PP;
 use MtmAlerts;
 use MtmCluster;
 use MtmHttp;
+use MtmRemedy;
 use MtmServer qw(run_as_server);
 use Test::More;
 
@@ -116,7 +117,8 @@ $c->query(3, "SELECT mtm.set_service('out')");
 reports(1, 'draining:2 out_of_service:3', 0);
 is($c->query(1, "SELECT remedy FROM mtm.problems() WHERE code = 'draining'"), 'mtm node undrain 2 -d CONNINFO', 'the remedy in SQL');
 like(($c->mtm('status'))[1], qr/^    mtm node undrain 2 --sandbox \S+$/m, 'mtm fills in its options');
-$c->query($_, "SELECT mtm.set_service('active')") for 2, 3;
+follow_remedy($c, 'draining');
+follow_remedy($c, 'out_of_service');
 
 # --- what only the node itself knows -------------------------------------
 
@@ -132,7 +134,8 @@ is(codes($source{SQL}->(1)), '', 'another node does not know');
 like(sql_json(2), qr/forgotten/, 'SQL names the slot');
 unlike(anonymous(2), qr/forgotten/, 'HTTP does not');
 like(anonymous(2), qr/>physical<.*"risk">inactive<.*"kind": "physical", "state": "inactive", "retained_bytes": \d{8}/s, 'but lists it');
-$c->query(2, $_) for "SELECT pg_drop_replication_slot('forgotten')", 'ALTER SYSTEM RESET archive_command', 'SELECT pg_reload_conf()';
+follow_remedy($c, 'slot_stalled', exit => 4);
+$c->query(2, $_) for 'ALTER SYSTEM RESET archive_command', 'SELECT pg_reload_conf()';
 poll_until(sub {
 	$c->query(2, "SELECT pg_create_restore_point('wakes the archiver'), pg_switch_wal()");
 	return $c->query(2, 'SELECT last_archived_time > last_failed_time FROM pg_stat_archiver') eq 't';
@@ -180,7 +183,7 @@ is(($c->command('cluster', 'verify', '"<i>payroll"', '-d', $c->uri(1)))[0], 8, '
 reports(1, 'nodes_differ:', 8);
 like(sql_json(1), qr/<i>payroll\\" on node 3/, 'SQL names the table and the node');
 unlike(anonymous(1), qr/payroll/, 'HTTP names no table');
-is(($c->command('cluster', 'repair', '--yes', '-d', $c->uri(1)))[0], 0, 'it is repaired');
+follow_remedy($c, 'nodes_differ');
 reports(1, '', 0);
 
 # --- what only a client knows --------------------------------------------

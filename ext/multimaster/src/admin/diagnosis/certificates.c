@@ -239,7 +239,7 @@ mtm_diagnose_certificates(Findings *f)
 {
 	static const char *const titles[] = {"The server certificate", "The client certificate", "A certificate authority"};
 	static const char *const remedies[] = {
-		"Renew it, for example with \"mtm cert rotate\".",
+		"Renew it, for example with mtm cert rotate.",
 		"Renew the file that the node uses as sslcert to connect to the others.",
 		"Add its successor to ssl_ca_file and sslrootcert on all nodes, then replace the certificates that it has issued."
 	};

@@ -49,17 +49,23 @@ typedef struct Holder
 	NameData	slot;
 } Holder;
 
+/* Replaces the data of this node, which is online */
+const char *
+mtm_damaged_pages_remedy(const Findings *f)
+{
+	const char *rebuild = mtm_rebuild_command(f, &f->members[f->my_id]);
+
+	return rebuild != NULL ? psprintf("Rebuild it on its machine: %s --allow-online", rebuild) : "Remove the node and join a new one.";
+}
+
 static void
 diagnose_pages(Findings *f)
 {
-	const char *rebuild;
-
 	if (f->result.resources.checksum_failures == 0)
 		return;
-	rebuild = mtm_rebuild_command(f, &f->members[f->my_id]);
 	mtm_problem(f, "damaged_pages", MTM_RISK, f->my_id, "Node %d has read pages with wrong checksums. Its server log names them.", f->my_id)->remedy =
-		psprintf("Check its disk. If you have replaced those pages, call pg_stat_reset() in their database on that node. Otherwise, %s",
-				 rebuild != NULL ? psprintf("rebuild it on its machine: %s --allow-online", rebuild) : "remove the node and join a new one.");
+		psprintf("Check its disk. If you have already replaced those pages, only call pg_stat_reset() in their database on that node. %s",
+				 mtm_damaged_pages_remedy(f));
 }
 
 /* The first of several with the same ID wins */

@@ -131,7 +131,7 @@ diagnose_non_member(Findings *f)
 static void
 report_difference(Findings *f, const MtmUnresolved *found)
 {
-	const char *remedy = "Review the rows with \"mtm cluster verify\", then run: mtm cluster repair";
+	const char *remedy = "This command shows the rows, and asks before it changes them: mtm cluster repair";
 	StringInfoData nodes;
 	MtmProblem *problem;
 
@@ -182,7 +182,8 @@ diagnose_rebuilds(Findings *f)
 			continue;
 		problem = mtm_problem(f, "rebuild_unfinished", MTM_OUTAGE, id, "The rebuild of node %d%s has not finished.",
 							  id, addresses[id] ? psprintf(" (%s)", addresses[id]) : "");
-		problem->remedy = "Unless it is still running, repeat \"mtm node rebuild\" or \"mtm node run\" on that machine.";
+		problem->remedy = psprintf("Unless it is still running, repeat it on that machine, or restart mtm node run there: %s",
+								   mtm_rebuild_command(f, &(MtmMemberStatus) {.id = id}));
 		if (MyDatabaseId == mtm_shared->database_oid)
 			problem->if_lost = psprintf("ALTER DATABASE %s RESET " MTM_REBUILD_SETTING, quote_identifier(mtm_shared->database), id);
 	}
@@ -199,7 +200,7 @@ diagnose_versions(Findings *f)
 	if (upgrade.new_version != 0)
 		mtm_problem(f, "major_upgrade", MTM_NOTICE, 0, "An upgrade from PostgreSQL %d to %d is in progress, so DDL is refused.",
 					upgrade.old_version, upgrade.new_version)->remedy =
-			psprintf("Run \"mtm node upgrade\" on one node at a time, then: mtm cluster upgrade finish%s", f->target);
+			psprintf("Upgrade one node at a time with mtm node upgrade, then run: mtm cluster upgrade finish%s", f->target);
 	/* D3: this reads the catalog */
 	if (f->logged_in && (earlier = mtm_earlier_releases(f->members)) != NULL)
 		mtm_problem(f, "older_release", MTM_NOTICE, 0, "%s", earlier)->remedy = "Upgrade multimaster on those nodes.";
@@ -232,7 +233,8 @@ diagnose_changed_settings(Findings *f)
 	for (int i = 0; i < n; i++)
 		if ((all[i]->status & GUC_PENDING_RESTART) != 0 && all[i]->source < PGC_S_ARGV)
 			mtm_problem(f, "restart_pending", MTM_NOTICE, f->my_id, "Node %d has changed settings that need a restart.", f->my_id)->remedy =
-				psprintf("Use \"mtm cluster restart --pending\". To list the settings: mtm config show%s", f->target);
+				mtm_next_start_obstacle() != NULL ? NULL :
+				psprintf("List the settings with \"mtm config show%1$s\", then run: mtm cluster restart --pending%1$s", f->target);
 	if (mtm_config_hba_differs())
 		mtm_problem(f, "access_rules_differ", MTM_RISK, f->my_id, "The access rules in pg_hba.conf of node %d differ from the cluster's.", f->my_id)->remedy =
 			"Set them again with \"mtm config hba set\", which undoes an edit of the block or names the obstacle.";
@@ -263,7 +265,7 @@ diagnose_settings(Findings *f)
 		mtm_problem(f, "writer_read_only", MTM_NOTICE, f->my_id,
 					"Node %d is the writer, but has default_transaction_read_only on: the proxies' writer port "
 					"has no server, and scheduled jobs cannot write.", f->my_id)->remedy =
-			"Turn the setting off on that node, or move the role with \"mtm switchover\".";
+			psprintf("Turn the setting off on that node, or take it out of service: mtm switchover --from %d%s", f->my_id, f->target);
 }
 
 /* Another level that was chosen for a further database is no deviation, but one that was lost is. */
@@ -300,7 +302,7 @@ diagnose_standard(Findings *f)
 										  "Node %d has no failover slots until it is restarted.", f->my_id);
 
 		problem->local = true;
-		problem->remedy = "Restart one node at a time.";
+		problem->remedy = psprintf("mtm cluster restart%s", f->target);
 	}
 }
 
@@ -319,7 +321,8 @@ diagnose_workers(Findings *f)
 							  "Node %d has more active databases than worker processes for them, which slows down commits.", f->my_id);
 	else
 		return;
-	problem->remedy = psprintf("Set max_worker_processes to %d on that node, and restart it.", Max(recommended, MTM_MIN_WORKER_PROCESSES));
+	problem->remedy = psprintf("Run \"mtm config set max_worker_processes=%d%s\", then: mtm cluster restart --pending%s",
+							   Max(recommended, MTM_MIN_WORKER_PROCESSES), f->target, f->target);
 }
 
 MtmDiagnosis
@@ -349,6 +352,7 @@ mtm_diagnose(bool logged_in)
 	self->state = mtm_shared->disabled ? ORDER_NODE_DISABLED : mtm_shared->node_state;
 	self->service = mtm_service();
 	self->server_version = mtm_server_version();
+	self->figures.cause = mtm_shared->cause;
 	mtm_divergence_read(&self->figures.divergence);
 
 	diagnose_versions(f);
@@ -369,9 +373,9 @@ mtm_diagnose(bool logged_in)
 	if (mtm_db_count() > 0)
 		diagnose_workers(f);
 	mtm_diagnose_decay(f);
-	mtm_diagnose_logins(f);
 	mtm_diagnose_disks(f);
 	mtm_diagnose_certificates(f);
+	mtm_diagnose_restart(f);
 	mtm_diagnose_wal(f);
 	mtm_diagnose_logical(f);
 	return f->result;

@@ -68,6 +68,7 @@ typedef struct MtmDiagnosis
 extern void mtm_diagnosis_init(void);
 /* Called by the HTTP worker */
 extern void mtm_report_endpoint_down(bool down);
+extern void mtm_diagnosis_note_reload(void);
 /* Likewise, before each sleep.  Returns how long that may be, up to sleep_ms. */
 extern long mtm_logins_poll(long sleep_ms);
 

@@ -30,7 +30,10 @@ extern MtmProblem *mtm_problem(Findings *f, const char *code, MtmSeverity severi
 							   const char *format,...) pg_attribute_printf(5, 6);
 
 extern void mtm_logins_init(void);
+extern void mtm_logins_request(void);
+extern void mtm_logins_check(void);
 extern void mtm_diagnose_logins(Findings *f);
+extern void mtm_diagnose_restart(Findings *f);
 extern void mtm_diagnose_members(Findings *f);
 extern void mtm_diagnose_wal(Findings *f);
 extern void mtm_diagnose_standbys(Findings *f);
@@ -39,6 +42,7 @@ extern void mtm_diagnose_disks(Findings *f);
 extern void mtm_diagnose_certificates(Findings *f);
 extern void mtm_diagnose_decay(Findings *f);
 extern void mtm_diagnose_minor_versions(Findings *f);
+extern const char *mtm_damaged_pages_remedy(const Findings *f);
 
 /* members.c */
 extern char *mtm_rebuild_command(const Findings *f, const MtmMemberStatus *m);

@@ -23,7 +23,8 @@ diagnose_slot(Findings *f, const MtmSlot *slot)
 	if (slot->nodes == 0)
 	{
 		mtm_problem(f, "slot_unavailable", MTM_RISK, 0, "No node can serve %s.", what)->remedy =
-			"Unless a node is restarting, drop the slot and initialize its consumer again.";
+			psprintf("Unless a node is restarting, drop the slot and then initialize its consumer again: SELECT pg_drop_replication_slot('%s')",
+					 f->logged_in ? NameStr(slot->name) : "...");
 		return;
 	}
 	for (int id = 1; id <= MTM_MAX_NODES; id++)

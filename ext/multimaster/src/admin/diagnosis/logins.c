@@ -6,7 +6,7 @@
  * A link lasts for months, and so outlives a wrong password file, certificate or line in pg_hba.conf.
  * These would show only when DDL needs a session, or when a restarted node stays out.  The HTTP worker
  * therefore logs in to one member after the other, once a minute and after a reload.  It never waits
- * for an answer.
+ * for an answer.  Before a planned restart, a session makes the same attempts.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,7 +16,6 @@
 
 #include "libpq-fe.h"
 #include "utils/ascii.h"
-#include "utils/timestamp.h"
 
 #include "base/peer/peer.h"
 #include "diagnosis_private.h"
@@ -37,6 +36,7 @@ typedef struct Login
 static Login *logins;			/* by member, in shared memory; under status_lock */
 
 static uint64 due_ms[MTM_MAX_NODES + 1];
+static bool reloaded = false;
 static MtmConnect attempt;
 static int	target = 0;			/* of that attempt, if it is running */
 
@@ -64,31 +64,41 @@ record(int id, const char *error, uint64 now_ms)
 	LWLockRelease(mtm_shared->status_lock);
 }
 
+static bool
+is_linked(int id)
+{
+	return id != mtm_my_id() && mtm_my_id() != 0 && mtm_shared->member[id].id != 0 && mtm_shared->member[id].connected;
+}
+
+static void
+start(int id, uint64 now_ms)
+{
+	char		conninfo[MTM_CONNINFO_MAX];
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	strlcpy(conninfo, mtm_shared->member[id].conninfo, sizeof(conninfo));
+	LWLockRelease(mtm_shared->status_lock);
+	mtm_connect_start(&attempt, conninfo, "multimaster login check", true, now_ms);
+	target = id;
+}
+
 static void
 start_if_due(uint64 now_ms)
 {
-	static TimestampTz reload_seen = 0;
-	const bool	reloaded = reload_seen != 0 && reload_seen != PgReloadTime;
-	char		conninfo[MTM_CONNINFO_MAX];
-
 	Assert(target == 0);
-	reload_seen = PgReloadTime;
 	for (int id = 1; id <= MTM_MAX_NODES; id++)
 	{
-		/* the other members are often reloaded at about the same time */
-		if (reloaded)
+		/* The other members are often reloaded at about the same time.  A session may have recorded the failures. */
+		if (reloaded || logins[id].failures > 0)
 			due_ms[id] = Min(due_ms[id], now_ms + RETRY_MS);
-		if (id == mtm_my_id() || mtm_my_id() == 0 || mtm_shared->member[id].id == 0 || !mtm_shared->member[id].connected)
+		if (!is_linked(id))
 			record(id, NULL, now_ms);
 		else if (due_ms[id] <= now_ms && (target == 0 || due_ms[id] < due_ms[target]))
 			target = id;
 	}
-	if (target == 0)
-		return;
-	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
-	strlcpy(conninfo, mtm_shared->member[target].conninfo, sizeof(conninfo));
-	LWLockRelease(mtm_shared->status_lock);
-	mtm_connect_start(&attempt, conninfo, "multimaster login check", true, now_ms);
+	reloaded = false;
+	if (target != 0)
+		start(target, now_ms);
 }
 
 static void
@@ -109,6 +119,12 @@ advance(uint64 now_ms)
 	target = 0;
 }
 
+void
+mtm_logins_request(void)
+{
+	reloaded = true;
+}
+
 long
 mtm_logins_poll(long sleep_ms)
 {
@@ -117,6 +133,30 @@ mtm_logins_poll(long sleep_ms)
 	else
 		advance(mtm_lease_clock_ms());
 	return target == 0 ? sleep_ms : Min(sleep_ms, POLL_MS);
+}
+
+/* In a session: repeats all checks now, and waits for their results */
+void
+mtm_logins_check(void)
+{
+	PG_TRY();
+	{
+		for (int id = 1; id <= MTM_MAX_NODES; id++)
+		{
+			for (int n = 0; is_linked(id) && n < MIN_FAILURES && (n == 0 || logins[id].failures > 0); n++)
+			{
+				for (start(id, mtm_lease_clock_ms()); target != 0; advance(mtm_lease_clock_ms()))
+					mtm_wait(POLL_MS, MTM_WAIT_ADMIN);
+			}
+		}
+	}
+	PG_FINALLY();
+	{
+		if (target != 0)
+			mtm_connect_end(&attempt);
+		target = 0;
+	}
+	PG_END_TRY();
 }
 
 void

@@ -3,7 +3,7 @@
  * members.c
  *		Rules about each member: why it does not serve, or serves badly.
  *
- * Heartbeats carry a member's state, but not the reason for it.  A node therefore
+ * Heartbeats carry a member's state and its cause, but not the reason in words.  A node therefore
  * reports the same code for itself with more detail, and marks that problem as local.
  *
  *-------------------------------------------------------------------------
@@ -31,6 +31,9 @@
 #define WORKER_SLACK_MS		2000
 #define LARGE_LAG_US		(10 * USECS_PER_SEC)
 #define KEPT_WARNING		50	/* percent of multimaster.max_log_size */
+#define FORGET_REMEDY \
+	"To make it a standalone server that keeps its data, connect to its home with options=-cmultimaster.allow_stale_reads=on, " \
+	"and run \"SELECT mtm.node_forget(cluster_id) FROM mtm.status()\". " MTM_FORGET_WARNING
 
 uint64
 mtm_worker_silence_ms(void)
@@ -143,6 +146,8 @@ replace_remedy(const Findings *f, const MtmMemberStatus *m)
 {
 	const char *rebuild = mtm_rebuild_command(f, m);
 
+	if (m->referee)
+		return psprintf("Drop the referee, and then add a new one: %s", drop_command(f, m));
 	return rebuild ? psprintf("On %s: %s", host_of(m), rebuild) : drop_command(f, m);
 }
 
@@ -188,10 +193,29 @@ link_error(const Findings *f, const MtmLinkCause *cause)
 	return psprintf(": %.*s%s", len, cause->error, cause->error[len - 1] == '.' ? "" : ".");
 }
 
-static void
-report_rebuild_needed(Findings *f, const MtmMemberStatus *m, const char *why)
+/* For a member that is disabled, but not for its rows.  "why" begins with a colon, or is empty. */
+static MtmProblem *
+report_cause(Findings *f, const MtmMemberStatus *m, MtmCause cause, const char *why)
 {
-	mtm_problem(f, "rebuild_needed", MTM_OUTAGE, m->id, "Node %d %s.", m->id, why)->remedy = replace_remedy(f, m);
+	const char *text = psprintf("%s is disabled%s.", m->referee ? "The referee" : psprintf("Node %d", m->id), why);
+	MtmProblem *problem;
+
+	if (mtm_cause_needs_rebuild(cause))
+	{
+		problem = mtm_problem(f, "rebuild_needed", MTM_OUTAGE, m->id, "%s", text);
+		problem->remedy = replace_remedy(f, m);
+	}
+	else if (cause == MTM_CAUSE_REPLACED || cause == MTM_CAUSE_PARTED)
+	{
+		problem = mtm_problem(f, "dropped", MTM_OUTAGE, m->id, "%s", text);
+		problem->remedy = cause == MTM_CAUSE_PARTED ? FORGET_REMEDY : "Stop that server, and disable its service.";
+	}
+	else
+	{
+		problem = mtm_problem(f, "disabled", MTM_OUTAGE, m->id, "%s%s", text, m->connected ? "" : retention(f, m));
+		problem->remedy = why[0] != '\0' ? restart_remedy(m) : ask_there(m->id);
+	}
+	return problem;
 }
 
 static void
@@ -200,30 +224,25 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 	const char *who = m->referee ? "The referee" : psprintf("Node %d", m->id);
 	const char *details = psprintf("%s%s", link_error(f, cause), retention(f, m));
 	const bool	running = f->members[f->my_id].broken_links >> m->id & 1;
-	const char *disabled = strstr(cause->error, psprintf("node %d" MTM_LINK_DISABLED, m->id));
 	MtmProblem *problem;
 
 	/* Nothing is wrong with that member.  If the error persists, this node reports merge_blocked. */
-	if (strcmp(cause->error, MTM_LINK_OWN_ERROR) == 0)
+	if (cause->fault == MTM_LINK_OWN_ERROR)
 		return;
-	if (!m->referee && strstr(cause->error, MTM_COPIED_PHRASE) != NULL)
+	if (!m->referee && cause->cause == MTM_CAUSE_COPY)
 	{
 		mtm_problem(f, "restored_copy", MTM_OUTAGE, m->id,
 					"The server at the address of node %d " MTM_COPIED_PHRASE ". It is read-only, and cannot rejoin.", m->id)->remedy =
 			replace_remedy(f, m);
 		return;
 	}
-	if (disabled != NULL)
+	if (cause->cause != MTM_CAUSE_NONE && cause->cause != MTM_CAUSE_COPY)
 	{
-		const char *why = strstr(disabled, MTM_LINK_DISABLED);
+		const char *why = strstr(cause->error, MTM_LINK_DISABLED);
 
-		if (!m->referee && strstr(why, "rebuild needed") != NULL)
-		{
-			report_rebuild_needed(f, m, why + 1);
+		problem = report_cause(f, m, cause->cause, why != NULL ? strchr(why, ':') : "");
+		if (mtm_cause_needs_rebuild(cause->cause))
 			return;
-		}
-		problem = mtm_problem(f, "disabled", MTM_OUTAGE, m->id, "%s%s.%s", who, why, retention(f, m));
-		problem->remedy = restart_remedy(m);
 	}
 	else if (cause->fault == MTM_LINK_NOT_LET_IN || cause->fault == MTM_LINK_NO_MEMBER)
 	{
@@ -265,7 +284,13 @@ report_disabled(Findings *f, const MtmMemberStatus *m)
 		LWLockRelease(mtm_shared->status_lock);
 		why = psprintf(": %s", mtm_visible_reason(reason));
 	}
-	if (divergence->stopped_at != 0)
+	/* Resuming would skip the change, and a repair could not read or write the table either. */
+	if (divergence->stopped_at != 0 && mtm_cause_needs_rebuild(m->figures.cause))
+		mtm_problem(f, "apply_stopped", MTM_OUTAGE, m->id, "Node %d is disabled%s. It cannot apply a transaction because it has %s.", m->id, why,
+					m->figures.cause == MTM_CAUSE_WRAPAROUND ? "run out of transaction IDs or multixacts" :
+					m->figures.cause == MTM_CAUSE_DAMAGED_PAGE ? "a damaged page" : "a damaged Raft log")->remedy =
+			replace_remedy(f, m);
+	else if (divergence->stopped_at != 0)
 		mtm_problem(f, "apply_stopped", MTM_OUTAGE, m->id, "Node %d is disabled%s. It has stopped at a transaction that it cannot apply.",
 					m->id, why)->remedy =
 			psprintf("%s, then run: mtm node resume %d%s", why[0] ? "Fix the cause if you can" : ask_there(m->id), m->id, f->target);
@@ -273,12 +298,11 @@ report_disabled(Findings *f, const MtmMemberStatus *m)
 		mtm_problem(f, "quarantined", MTM_OUTAGE, m->id,
 					"Node %d is disabled%s. It is quarantined because its data might differ from that of the other nodes.",
 					m->id, why)->remedy =
-			psprintf("Repair its rows with \"mtm cluster repair\", then run: mtm node resume %d%s", m->id, f->target);
-	else if (strstr(reason, "rebuild needed") != NULL)
-		report_rebuild_needed(f, m, psprintf("is disabled%s", why));
+			m->figures.has_damaged_pages ? replace_remedy(f, m) :
+			psprintf("Review the other nodes' mtm.differences, and call mtm.acknowledge_differences() there. "
+					 "Repair its rows with \"mtm cluster repair%s\", then run: mtm node resume %d%s", f->target, m->id, f->target);
 	else
-		mtm_problem(f, "disabled", MTM_OUTAGE, m->id, "Node %d is disabled%s.", m->id, why)->remedy =
-			f->local ? restart_remedy(m) : ask_there(m->id);
+		(void) report_cause(f, m, m->figures.cause, why);
 }
 
 /* "for 60 s an error has kept it from ...: error" and the remedy, as far as the reader may see them */
@@ -536,7 +560,7 @@ mtm_diagnose_members(Findings *f)
 	if (my_state == ORDER_NODE_ISOLATED && mtm_was_dropped())
 	{
 		mtm_problem(f, "dropped", MTM_OUTAGE, f->my_id, "Node %d is no longer a member. It has been removed from the cluster.", f->my_id)->remedy =
-			"To make it a standalone server that keeps its data, run SELECT mtm.node_forget(cluster_id) FROM mtm.status(). " MTM_FORGET_WARNING;
+			FORGET_REMEDY;
 		return;
 	}
 	if (my_state != ORDER_NODE_ONLINE && mtm_is_second_server())
@@ -562,7 +586,9 @@ mtm_diagnose_members(Findings *f)
 		if (id != f->my_id && my_state == ORDER_NODE_DISABLED)
 			continue;
 		if (id != f->my_id && m->lost)
-			report_rebuild_needed(f, m, "was down for too long: the other nodes no longer have the Raft log it needs to catch up");
+			mtm_problem(f, "rebuild_needed", MTM_OUTAGE, id,
+						"Node %d was down for too long: the other nodes no longer have the Raft log it needs to catch up.", id)->remedy =
+				replace_remedy(f, m);
 		else if (!heard)
 			report_absent(f, m, &causes[id]);
 		else

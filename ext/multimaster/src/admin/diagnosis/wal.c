@@ -90,7 +90,8 @@ diagnose_archiver(Findings *f)
 		if (wanted != NULL && strcmp(wanted, "on") == 0)
 			mtm_problem(f, "archiving_off", MTM_RISK, f->my_id, "Node %d has not archived its WAL since it was rebuilt or upgraded.",
 						f->my_id)->remedy =
-				"Configure a new archive and take a base backup. If no archive is needed: ALTER SYSTEM RESET mtm.archive_wanted";
+				"Configure a new archive and take a base backup. If no archive is needed, run \"ALTER SYSTEM RESET mtm.archive_wanted\" on that node, "
+				"then: SELECT pg_reload_conf()";
 		return;
 	}
 	/* No transaction ends in the HTTP worker, so it would keep its first statistics for ever. */
@@ -132,7 +133,7 @@ mtm_backup_assess(MtmBackup *backup, const char *record)
 static void
 diagnose_backup(Findings *f)
 {
-	const char *remedy = "See " MTM_BACKUP_RECORD ".log in its data directory. To retry at once, run on its machine: mtm backup run --dir DIR";
+	const char *remedy = "See " MTM_BACKUP_RECORD ".log in its data directory. To retry at once, run on its machine: mtm backup run --dir DATADIR";
 	MtmBackup  *backup = &f->result.resources.backup;
 
 	/* A script may check the status right after a backup, before the next sample. */
@@ -141,7 +142,7 @@ diagnose_backup(Findings *f)
 	if (backup->failed)
 		mtm_problem(f, "backup_fails", MTM_RISK, f->my_id, "The last backup of node %d %s.", f->my_id,
 					backup->running ? "has not finished within a day" : backup->damaged ? "has pages with wrong checksums" : "failed")->remedy =
-			backup->damaged ? psprintf("Rebuild it from another node: mtm node rebuild %d --allow-online --dir DIR --from CONNINFO", f->my_id) : remedy;
+			backup->damaged ? mtm_damaged_pages_remedy(f) : remedy;
 	if (backup->overdue)
 		mtm_problem(f, "backup_old", MTM_RISK, f->my_id, "Node %d has not completed a backup for %d hours.", f->my_id,
 					(int) ((time(NULL) - (backup->finished != 0 ? backup->finished : backup->expected_since)) / SECS_PER_HOUR))->remedy = remedy;
@@ -201,8 +202,8 @@ mtm_diagnose_standbys(Findings *f)
 		else
 			problem = mtm_problem(f, "standby_behind", MTM_RISK, 0, "%s is more than 5 minutes behind node %d.", who, s->source);
 		problem->remedy = s->state == MTM_STANDBY_ORPHANED || !f->members[s->source].connected ?
-			"To give it another source, run on its machine: mtm standby move --dir DIR --from NODE" :
-			"To find the cause, run on its machine: mtm standby verify --dir DIR";
+			"To give it another source, run on its machine: mtm standby move --dir DATADIR --from CONNINFO" :
+			"To find the cause, run on its machine: mtm standby verify --dir DATADIR";
 		problem->if_lost = psprintf("mtm standby forget %s%s", f->logged_in ? s->name : "NAME", f->target);
 		f->result.failing_standbys++;
 	}

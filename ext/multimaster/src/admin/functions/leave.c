@@ -46,6 +46,7 @@ mtm_node_leave(const char *uuid)
 	mtm_shared->disabled = false;
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	mtm_shared->reason[0] = '\0';
+	mtm_shared->cause = MTM_CAUSE_NONE;
 	/* An asynchronous cluster, which this server may join next, never writes these */
 	mtm_shared->cut_off = false;
 	mtm_shared->term = 0;

@@ -115,7 +115,7 @@ state_sentence(int state, const char *reason, const MtmMemberStatus *self, int n
 		default:
 			if (remedy != NULL)
 				return psprintf("Node is disabled: %s.  %s", reason, remedy);
-			if (strstr(reason, "rebuild needed") != NULL)
+			if (mtm_shared->cause > MTM_CAUSE_OTHER)
 				return psprintf("Node has left consensus: %s.", reason);
 			return psprintf("Node has left consensus: %s.  Fix the cause and restart the server, or rebuild the node.",
 							reason);

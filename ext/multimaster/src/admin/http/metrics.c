@@ -320,6 +320,7 @@ risks(bool node)
 	gauge("mtm_stalled_slots", "Replication slots that hold back WAL or have lost it.", !node ? UNKNOWN : r->stalled_slots);
 	gauge("mtm_slot_retained_bytes", "WAL retained by the oldest replication slot.", !node ? UNKNOWN : (double) r->retained_bytes);
 	gauge("mtm_failing_standbys", "Registered standbys that are orphaned, disconnected, frozen or too far behind.", !node ? UNKNOWN : r->failing_standbys);
+	gauge("mtm_start_obstacle", "1 if the node would not start or replicate after a restart.", !node ? UNKNOWN : mtm_problem_count(r, "start_obstacle"));
 	gauge("mtm_unfinished_rebuilds", "Nodes whose rebuild has not finished.", !node ? UNKNOWN : mtm_problem_count(r, "rebuild_unfinished"));
 }
 

@@ -115,6 +115,7 @@ serve(void)
 		{
 			ConfigReloadPending = false;
 			ProcessConfigFile(PGC_SIGHUP);
+			mtm_diagnosis_note_reload();
 			if (mtm_http_port != port || strcmp(mtm_http_listen_address, address) != 0)
 				break;
 		}
@@ -167,6 +168,7 @@ mtm_http_main(Datum arg)
 		{
 			ConfigReloadPending = false;
 			ProcessConfigFile(PGC_SIGHUP);
+			mtm_diagnosis_note_reload();
 		}
 	}
 	/* a worker that is only signalled comes back; at the server's end nobody does */

@@ -45,7 +45,6 @@ PG_FUNCTION_INFO_V1(mtm_merge_config);
 PG_FUNCTION_INFO_V1(mtm_get_config);
 PG_FUNCTION_INFO_V1(mtm_set_hba);
 PG_FUNCTION_INFO_V1(mtm_check_hba);
-PG_FUNCTION_INFO_V1(mtm_restart_obstacle);
 PG_FUNCTION_INFO_V1(mtm_restart_node);
 
 typedef struct Change
@@ -274,8 +273,8 @@ mtm_config_spread(void)
 
 /* ---- SQL functions ---- */
 
-static void
-check_caller(void)
+void
+mtm_config_check_caller(void)
 {
 	if (!superuser())
 		ereport(ERROR,
@@ -290,7 +289,7 @@ static void
 check_caller_on_node_or_copy(void)
 {
 	if (!superuser() || mtm_shared == NULL || mtm_my_id() != 0)
-		check_caller();
+		mtm_config_check_caller();
 }
 
 static Change
@@ -298,7 +297,7 @@ requested_change(FunctionCallInfo fcinfo)
 {
 	const char *name = PG_ARGISNULL(0) ? "" : text_to_cstring(PG_GETARG_TEXT_PP(0));
 
-	check_caller();
+	mtm_config_check_caller();
 	if (pg_strcasecmp(name, MTM_HBA_SETTING) == 0)
 		ereport(ERROR, (errcode(ERRCODE_INVALID_PARAMETER_VALUE), errmsg("\"%s\" is not a parameter", name), errhint("Use \"mtm config hba\".")));
 	return (Change) {.name = asc_tolower(name, strlen(name)),.value = PG_ARGISNULL(1) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(1))};
@@ -408,7 +407,7 @@ requested_rules(FunctionCallInfo fcinfo)
 Datum
 mtm_set_hba(PG_FUNCTION_ARGS)
 {
-	check_caller();
+	mtm_config_check_caller();
 	make_change((Change) {.name = MTM_HBA_SETTING,.value = requested_rules(fcinfo)});
 	PG_RETURN_VOID();
 }
@@ -420,22 +419,10 @@ mtm_check_hba(PG_FUNCTION_ARGS)
 	PG_RETURN_INT64(check_change(MTM_HBA_SETTING, requested_rules(fcinfo), PG_ARGISNULL(1) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(1))));
 }
 
-/* restart_obstacle(in_place bool) completes "this node would", or returns an empty string */
-Datum
-mtm_restart_obstacle(PG_FUNCTION_ARGS)
-{
-	const char *obstacle;
-
-	check_caller();
-	obstacle = PG_GETARG_BOOL(0) ? mtm_server_restart_obstacle() : NULL;
-	obstacle = obstacle ? psprintf("not be able to restart itself, because %s; use --restart-command", obstacle) : mtm_config_start_obstacle();
-	PG_RETURN_TEXT_P(cstring_to_text(obstacle ? obstacle : ""));
-}
-
 Datum
 mtm_restart_node(PG_FUNCTION_ARGS)
 {
-	check_caller();
+	mtm_config_check_caller();
 	if (IsTransactionBlock())
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),

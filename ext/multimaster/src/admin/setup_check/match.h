@@ -101,6 +101,12 @@ extern uint32 mtm_rebuilds_last_seen(void);
 extern List *mtm_visible_mismatches(void);
 extern int	mtm_mismatch_count(void);
 
+/* ---- next_start.c ---- */
+
+extern void mtm_next_start_request(void);
+extern const char *mtm_next_start_check(void);
+extern const char *mtm_next_start_obstacle(void);
+
 /* ---- collation_rebuild.c ---- */
 
 /* In each database's applier, before it applies anything (M1).  That of the home waits for all others. */
@@ -117,6 +123,8 @@ extern void mtm_collations_transaction(XactEvent event);
 
 /* config.c: the names of the cluster's settings that this node could not apply */
 extern List *mtm_config_rejected(void);
+/* Raises an error unless a superuser is connected to the home of a node */
+extern void mtm_config_check_caller(void);
 
 /* The access rules are stored as a setting of this name.  Release 1.7 passes it on, but rejects it, because it has no dot. */
 #define MTM_HBA_SETTING "pg_hba"

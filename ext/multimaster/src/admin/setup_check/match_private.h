@@ -98,4 +98,9 @@ extern void mtm_match_request_check(void);
 /* Raises an error unless a superuser calls in the replicated database of a node */
 extern void mtm_match_check_caller(void);
 
+/* ---- next_start.c ---- */
+
+extern void mtm_next_start_init(void);
+extern bool mtm_next_start_is_due(void);
+
 #endif							/* MTM_MATCH_PRIVATE_H */

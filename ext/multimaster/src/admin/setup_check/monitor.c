@@ -74,6 +74,7 @@ mtm_match_init(void)
 	mtm_shared_locks_add(AREA_NAME, 1);
 	mtm_collations_init();
 	mtm_standbys_init();
+	mtm_next_start_init();
 }
 
 /* ---- results ---- */
@@ -267,7 +268,7 @@ mtm_match_poll(void)
 	LWLockAcquire(monitor->lock, LW_SHARED);
 	due = monitor->due_ms <= mtm_lease_clock_ms();
 	LWLockRelease(monitor->lock);
-	return serves && (due || mtm_standbys_are_due());
+	return serves && (due || mtm_standbys_are_due() || mtm_next_start_is_due());
 }
 
 uint32
@@ -405,8 +406,14 @@ mtm_match_check_if_due(void)
 		StartTransactionCommand();
 		mtm_standbys_check();
 		CommitTransactionCommand();
-		MemoryContextSwitchTo(context);
 	}
+	if (mtm_db_is_home() && mtm_next_start_is_due())
+	{
+		StartTransactionCommand();
+		(void) mtm_next_start_check();
+		CommitTransactionCommand();
+	}
+	MemoryContextSwitchTo(context);
 }
 
 void

@@ -69,7 +69,7 @@ require_node(void)
 				 errmsg("must be superuser to act as a node")));
 	mtm_require_asynchronous_node(NULL);
 	/* It may have forgotten statements, and merges nothing any more */
-	if (mtm_is_set_back())
+	if (mtm_shared->cause == MTM_CAUSE_SET_BACK)
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	mtm_journal_load();
 }

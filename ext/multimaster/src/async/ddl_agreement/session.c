@@ -493,20 +493,19 @@ newest_of_lost(int lost)
 }
 
 /*
- * One restore can disable several nodes for good, and they must not block each other's removal.
+ * One restore can disable several nodes for good, and they must not block each other's removal.  An asynchronous
+ * node is otherwise disabled only if it has been removed already.
  * Returns their MTM_RETIRED_NODE() bits.
  */
 static uint32
 excuse_set_back(void)
 {
-	const char *params[1] = {MTM_SET_BACK_PHRASE};
 	uint32		excused = 0;
 
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		if (conn[i] == NULL || i == mtm_shared->my_id ||
-			ask(i, "SELECT 1 FROM mtm.status() WHERE status = 'disabled' AND pg_catalog.strpos(status_text, $1) > 0",
-				1, params) == NULL)
+			ask(i, "SELECT 1 FROM mtm.status() WHERE status = 'disabled'", 0, NULL) == NULL)
 			continue;
 		mtm_remote_close(conn[i]);
 		conn[i] = NULL;

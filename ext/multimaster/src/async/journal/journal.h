@@ -165,7 +165,7 @@ extern void mtm_journal_begin(merge_version position);
 /* In a transaction, before any of it is used */
 extern void mtm_journal_load(void);
 /* This node has no part in the cluster any more, and serves nobody */
-extern void mtm_journal_give_up(const char *reason);
+extern void mtm_journal_give_up(MtmCause cause, const char *reason);
 extern merge_version mtm_horizon(void);
 /* Write and then publish: in a transaction of its own */
 extern void mtm_horizon_move(merge_version horizon);

@@ -339,7 +339,7 @@ mtm_read_journal(PG_FUNCTION_ARGS)
 	else
 		check_memory(&q);
 	/* Also for a node that knows nothing of the loss: it must not follow us */
-	if (mtm_is_set_back())
+	if (mtm_shared->cause == MTM_CAUSE_SET_BACK)
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	mtm_journal_load();
 	mtm_rows_begin(&answer.row, fcinfo);

@@ -128,18 +128,8 @@ mtm_own_timeline_check(const struct timeline *known, int witness)
 void
 mtm_disable_set_back(int witness)
 {
-	mtm_journal_give_up(psprintf("its " MTM_SET_BACK_PHRASE ", and node %d has changes from here that it lacks, or knows of them;"
+	mtm_journal_give_up(MTM_CAUSE_SET_BACK,
+						psprintf("its " MTM_SET_BACK_PHRASE ", and node %d has changes from here that it lacks, or knows of them;"
 								 " call mtm.part_node() with force on another node, and let it join again",
 								 witness));
-}
-
-bool
-mtm_is_set_back(void)
-{
-	bool		result;
-
-	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
-	result = mtm_shared->disabled && strstr(mtm_shared->reason, MTM_SET_BACK_PHRASE) != NULL;
-	LWLockRelease(mtm_shared->status_lock);
-	return result;
 }

@@ -218,7 +218,7 @@ mtm_journal_begin(merge_version position)
 }
 
 void
-mtm_journal_give_up(const char *reason)
+mtm_journal_give_up(MtmCause cause, const char *reason)
 {
 	MtmNodeConfig config;
 
@@ -227,8 +227,9 @@ mtm_journal_give_up(const char *reason)
 	if (!mtm_shared->disabled && mtm_node_file_load(&config))
 	{
 		strlcpy(config.ended, reason, sizeof(config.ended));
+		config.ended_cause = cause;
 		mtm_node_file_save(&config);
-		mtm_node_disable(reason);
+		mtm_node_disable(cause, reason);
 		(void) pg_atomic_fetch_add_u32(&mtm_journal->members_changed, 1);
 	}
 	LWLockRelease(mtm_journal->lock);

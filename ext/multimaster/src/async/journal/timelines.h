@@ -28,9 +28,6 @@ enum
 	MTM_KNOWN_ELEMENTS
 };
 
-/* Part of the reason of every node that is disabled by T4 or T5 */
-#define MTM_SET_BACK_PHRASE		"data directory is that of an earlier time"
-
 /* ---- runs.c ---- */
 
 /* T1.  first: where the clock begins.  ERROR if has_run, and the record of the earlier runs is lost. */
@@ -40,7 +37,6 @@ extern const struct timeline *mtm_own_timeline(XLogRecPtr lsn, merge_version pro
 /* T4: if the witness knows more of this node than is here, disables the node and returns false */
 extern bool mtm_own_timeline_check(const struct timeline *known, int witness);
 extern void mtm_disable_set_back(int witness);
-extern bool mtm_is_set_back(void);
 
 /* ---- timelines.c; arrays are indexed by node id ---- */
 

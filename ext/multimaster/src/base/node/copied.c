@@ -173,7 +173,8 @@ mtm_copied_refuse(int elevel, int sqlerrcode)
 				 errmsg("this server " MTM_COPIED_PHRASE " of node %d, and is not in a cluster", config.node_id),
 				 errdetail("Database \"%s\" is read-only, because changes would not be replicated.  Superusers can read it, and so can sessions with options='-c multimaster.allow_stale_reads=on'.",
 						   config.database),
-				 errhint("%s", remedy(&config))));
+				 errhint("%s", remedy(&config)),
+				 mtm_errcause(MTM_CAUSE_COPY)));
 }
 
 bool

@@ -94,12 +94,13 @@ mtm_divergence_read(struct wire_divergence *divergence)
 
 /* With status_lock held.  A reason for which the node has left consensus takes precedence. */
 static void
-set_reason(const char *reason, bool resumable)
+set_reason(MtmCause cause, const char *reason, bool resumable)
 {
 	if (mtm_shared->reason[0] != '\0' && strcmp(mtm_shared->reason, shared->reason) != 0)
 		return;
 	strlcpy(shared->reason, reason, sizeof(shared->reason));
 	strlcpy(mtm_shared->reason, reason, sizeof(mtm_shared->reason));
+	mtm_shared->cause = cause;
 	shared->resumable = resumable;
 }
 
@@ -118,7 +119,7 @@ show_quarantine(void)
 				 state.resumed ? "it was resumed after it could not apply" : "a majority could not apply its",
 				 (unsigned long long) state.quarantined_at);
 	if (!mtm_shared->disabled)
-		set_reason(reason, true);
+		set_reason(state.told.quarantined ? MTM_CAUSE_OTHER : MTM_CAUSE_NONE, reason, true);
 	LWLockRelease(mtm_shared->status_lock);
 	mtm_wake_worker();
 }
@@ -133,6 +134,8 @@ mtm_divergence_remedy(void)
 	LWLockRelease(mtm_shared->status_lock);
 	if (!applies)
 		return NULL;
+	if (mtm_cause_needs_rebuild(mtm_shared->cause))
+		return psprintf("Replace its data with \"mtm node rebuild %d\".", mtm_my_id());
 	if (mtm_shared->disabled)
 		return psprintf("Remove the cause if you can, then run \"mtm node resume %d\"; or rebuild the node.", mtm_my_id());
 	return psprintf("Run \"mtm cluster repair\", then \"mtm node resume %d\"; or rebuild the node.", mtm_my_id());
@@ -359,11 +362,11 @@ mtm_divergence_vote(uint64 index, uint32 vote)
 }
 
 void
-mtm_divergence_stop(const char *reason, bool resumable)
+mtm_divergence_stop(MtmCause cause, const char *reason, bool resumable)
 {
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	mtm_shared->disabled = true;
-	set_reason(reason, resumable);
+	set_reason(cause, reason, resumable);
 	LWLockRelease(mtm_shared->status_lock);
 	SpinLockAcquire(&shared->mutex);
 	shared->stopped = true;

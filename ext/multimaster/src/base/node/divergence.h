@@ -42,7 +42,7 @@ extern void mtm_divergence_set_apply_failures(int count);
 /* Tells the other members that this entry fails */
 extern void mtm_divergence_vote(uint64 index, uint32 vote);
 /* Disables the node.  resumable: the SQL objects have mtm.resume_node() */
-extern void mtm_divergence_stop(const char *reason, bool resumable);
+extern void mtm_divergence_stop(MtmCause cause, const char *reason, bool resumable);
 /* Takes back both */
 extern void mtm_divergence_continue(void);
 extern void mtm_divergence_add_verdict(const struct wire_verdict *verdict);

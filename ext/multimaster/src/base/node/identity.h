@@ -37,15 +37,11 @@
 #define MTM_ORIGINS_FILE	"pg_logical/replorigin_checkpoint"	/* PostgreSQL's; it has the applied index */
 #define MTM_DIVERGENCE_FILE	MTM_DIRECTORY "/divergence"
 #define MTM_EPOCH_FILE		MTM_DIRECTORY "/epoch"
-/* Why such a node is disabled */
-#define MTM_PARTED_REASON	"it was taken out of its cluster, and what was written here since is nowhere else"
 /* Follows every recommendation to call mtm.node_forget() on a node with data */
 #define MTM_FORGET_WARNING \
 	"Before you write to a former node, advance its sequences with setval() as described in docs/uninstall.md, or they will return duplicates."
 
 #define MTM_COPIED_FILE		MTM_DIRECTORY "/copied_from"
-/* In the error of a read-only copy.  The other nodes and the command mtm look for it. */
-#define MTM_COPIED_PHRASE	"is a restored or promoted copy"
 
 typedef struct MtmNodeConfig
 {
@@ -59,6 +55,7 @@ typedef struct MtmNodeConfig
 	bool		eventual;
 	/* ... and why this node has no part in it any more, also after a restart; or "" */
 	char		ended[MTM_REASON_MAX];
+	MtmCause	ended_cause;
 	/* the log starts after this entry, with this configuration */
 	uint64		base_index;
 	uint64		base_term;
@@ -88,7 +85,7 @@ extern const char *mtm_log_directory(void);
 extern uint64 mtm_log_epoch(void);
 /* The applier found that this node differs from the log, or that it cannot go
  * on: stop applying, refuse service, tell why in mtm.status(). */
-extern void mtm_node_disable(const char *reason);
+extern void mtm_node_disable(MtmCause cause, const char *reason);
 
 /* Is the data directory a node's?  Also true if its node file is lost. */
 extern bool mtm_node_file_exists(void);

@@ -45,7 +45,7 @@ copy_line(char *to, size_t size, const char *from)
 }
 
 void
-mtm_link_failed(int id, MtmLinkFault fault, const char *error)
+mtm_link_failed(int id, MtmLinkFault fault, MtmCause refusal, const char *error)
 {
 	MtmLinkCause *cause = &mtm_shared->link_cause[id];
 
@@ -53,6 +53,7 @@ mtm_link_failed(int id, MtmLinkFault fault, const char *error)
 	if (cause->fault == MTM_LINK_FINE)
 		cause->since = GetCurrentTimestamp();
 	cause->fault = fault;
+	cause->cause = refusal;
 	copy_line(cause->error, sizeof(cause->error), error);
 	LWLockRelease(mtm_shared->status_lock);
 }
@@ -73,7 +74,7 @@ own_links(void)
 
 	for (int id = 1; id <= MTM_MAX_NODES; id++)
 		if (mtm_shared->member[id].id != 0 &&
-			(mtm_shared->member[id].connected || strcmp(mtm_shared->link_cause[id].error, MTM_LINK_OWN_ERROR) == 0))
+			(mtm_shared->member[id].connected || mtm_shared->link_cause[id].fault == MTM_LINK_OWN_ERROR))
 			links |= 1U << id;
 	return links;
 }
@@ -134,6 +135,7 @@ mtm_link_fault_name(MtmLinkFault fault)
 		case MTM_LINK_FINE:
 			break;
 		case MTM_LINK_UNREACHABLE:
+		case MTM_LINK_OWN_ERROR:
 			return "unreachable";
 		case MTM_LINK_NOT_LET_IN:
 		case MTM_LINK_DUPLICATE:

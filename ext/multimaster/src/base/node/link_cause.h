@@ -15,18 +15,15 @@
 
 #include "datatype/timestamp.h"
 
+#include "cause.h"
+
 #define MTM_LINK_ERROR_MAX	256
-
-/* The error of a link that this node has closed because it could not merge what it received */
-#define MTM_LINK_OWN_ERROR	"reconnecting after an error"
-
-/* In the error of a node that refuses links because it has left consensus; its reason follows */
-#define MTM_LINK_DISABLED	" is disabled: "
 
 typedef enum MtmLinkFault
 {
 	MTM_LINK_FINE = 0,			/* connected, or not tried yet */
 	MTM_LINK_UNREACHABLE,		/* nobody answers at its address */
+	MTM_LINK_OWN_ERROR,			/* this node has closed it, because it could not merge what it received */
 	MTM_LINK_NOT_LET_IN,		/* its server answers, and refuses this node */
 	MTM_LINK_NO_MEMBER,			/* ... since it knows of no such member: it was dropped */
 	MTM_LINK_DUPLICATE			/* ... since another server is this node */
@@ -35,11 +32,12 @@ typedef enum MtmLinkFault
 typedef struct MtmLinkCause
 {
 	MtmLinkFault fault;
+	MtmCause	cause;			/* that the member has given for its refusal */
 	TimestampTz since;			/* of the first failure in a row */
 	char		error[MTM_LINK_ERROR_MAX];	/* may name roles and databases */
 } MtmLinkCause;
 
-extern void mtm_link_failed(int id, MtmLinkFault fault, const char *error);
+extern void mtm_link_failed(int id, MtmLinkFault fault, MtmCause refusal, const char *error);
 extern void mtm_link_works(int id);
 
 /* Called regularly by the process that connects, with status_lock held exclusively */

@@ -59,10 +59,11 @@ mtm_capture_active(void)
 }
 
 void
-mtm_node_disable(const char *reason)
+mtm_node_disable(MtmCause cause, const char *reason)
 {
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	mtm_shared->disabled = true;
+	mtm_shared->cause = cause;
 	strlcpy(mtm_shared->reason, reason, sizeof(mtm_shared->reason));
 	LWLockRelease(mtm_shared->status_lock);
 	ereport(LOG,

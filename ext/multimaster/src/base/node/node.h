@@ -10,6 +10,7 @@
 
 #include "base/util/util.h"
 #include "background.h"			/* processes that work in the replicated database */
+#include "cause.h"				/* why a node has stopped */
 #include "databases.h"			/* which databases are replicated */
 #include "divergence.h"			/* does its data differ from the others'? */
 #include "identity.h"			/* the node's file and its members */

@@ -158,6 +158,7 @@ mtm_node_file_load_from(const char *path, MtmNodeConfig *config)
 	config->eventual = value != NULL && strcmp(value, "eventual") == 0;
 	value = mtm_find_text_value(text, "ended");
 	strlcpy(config->ended, value ? value : "", sizeof(config->ended));
+	config->ended_cause = mtm_cause_of_reason(mtm_find_text_value(text, "cause"), config->ended);
 	hex = find_value(path, text, "members");
 	config->config_len = strlen(hex) / 2;
 	config->config = palloc(config->config_len + 1);
@@ -256,7 +257,7 @@ mtm_node_file_save(const MtmNodeConfig *config)
 	if (config->eventual)
 		appendStringInfoString(&text, "mode = eventual\n");
 	if (config->ended[0] != '\0')
-		appendStringInfo(&text, "ended = %s\n", config->ended);
+		appendStringInfo(&text, "ended = %s\ncause = %s\n", config->ended, mtm_cause_name(config->ended_cause));
 	appendStringInfo(&text, "members = %s\n", hex);
 	mtm_write_text_file(MTM_NODE_FILE, text.data);
 	/* Somebody may put the mark in the place of a lost node file, which must not make it a first start. */

@@ -85,8 +85,9 @@ mtm_refuse(int elevel, MtmRefused what)
 	{
 		name = "disabled";
 		why = psprintf("it has left consensus: %s", mtm_visible_reason(reason));
-		hint = strcmp(reason, MTM_PARTED_REASON) == 0 ?
+		hint = mtm_shared->cause == MTM_CAUSE_PARTED ?
 			"Use another node.  To make this one a standalone server, run SELECT mtm.node_forget(cluster_id) FROM mtm.status().  " MTM_FORGET_WARNING :
+			mtm_shared->cause != MTM_CAUSE_OTHER ? "Use another node.  \"mtm status\" shows the remedy for this one." :
 			"Use another node; fix the cause and restart this one, or rebuild it.";
 	}
 	else if (state == ORDER_NODE_STUCK)

@@ -25,6 +25,7 @@
 
 #include "base/util/util.h"
 #include "core/order/order.h"
+#include "cause.h"
 #include "link_cause.h"
 
 #define MTM_MAX_NODES		16
@@ -150,6 +151,7 @@ typedef struct MtmShared
 	volatile int node_state;	/* enum order_node_state; read without lock */
 	volatile bool cut_off;		/* no links to a majority, though still online; read without lock */
 	char		reason[MTM_REASON_MAX]; /* why DISABLED; "" otherwise */
+	volatile MtmCause cause;	/* its code; read without lock */
 	char		start_error[MTM_REASON_MAX];	/* has ended the worker's last start; "": none */
 	volatile bool disabled;		/* mtm_node_disable() was called */
 	uint64		term;

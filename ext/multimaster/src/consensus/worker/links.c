@@ -107,20 +107,20 @@ drop_queue(Link *l)
 
 /* Once each */
 static void
-note_error(int id, MtmLinkFault fault, const char *why)
+note_error(int id, MtmLinkFault fault, MtmCause cause, const char *why)
 {
 	Link	   *l = &links[id];
 
 	if (strcmp(l->error, why) == 0)
 		return;
-	mtm_link_failed(id, fault, why);
+	mtm_link_failed(id, fault, cause, why);
 	strlcpy(l->error, why, sizeof(l->error));
 	ereport(LOG,
 			(errmsg("connection to node %d: %s", id, l->error)));
 }
 
 static void
-close_faulty_link(int id, uint64 now_ms, MtmLinkFault fault, const char *why)
+close_faulty_link(int id, uint64 now_ms, MtmLinkFault fault, MtmCause cause, const char *why)
 {
 	Link	   *l = &links[id];
 	bool		was_up = (l->state == LINK_UP);
@@ -135,7 +135,7 @@ close_faulty_link(int id, uint64 now_ms, MtmLinkFault fault, const char *why)
 	set_changed = true;
 	drop_queue(l);
 	if (why)
-		note_error(id, fault, why);
+		note_error(id, fault, cause, why);
 	l->failed = !was_up && why != NULL;
 	if (was_up)
 		l->retry_delay_ms = RETRY_FIRST_MS;
@@ -151,22 +151,22 @@ close_faulty_link(int id, uint64 now_ms, MtmLinkFault fault, const char *why)
 static void
 close_link(int id, uint64 now_ms, const char *why)
 {
-	close_faulty_link(id, now_ms, MTM_LINK_UNREACHABLE, why);
+	close_faulty_link(id, now_ms, MTM_LINK_UNREACHABLE, MTM_CAUSE_NONE, why);
 }
 
 static void
-close_with_fault(int id, uint64 now_ms, MtmLinkFault fault)
+close_with_fault(int id, uint64 now_ms, MtmLinkFault fault, MtmCause cause)
 {
 	char		why[256];
 
 	mtm_connect_message(links[id].conn, why, sizeof(why));
-	close_faulty_link(id, now_ms, fault, why[0] ? why : "closed by the other end");
+	close_faulty_link(id, now_ms, fault, cause, why[0] ? why : "closed by the other end");
 }
 
 static void
 close_with_libpq_error(int id, uint64 now_ms)
 {
-	close_with_fault(id, now_ms, MTM_LINK_UNREACHABLE);
+	close_with_fault(id, now_ms, MTM_LINK_UNREACHABLE, MTM_CAUSE_NONE);
 }
 
 /* What an answer to peer_link() says about us; see check_caller() of peer_backend.c */
@@ -363,7 +363,7 @@ go_on_connecting(int id, bool ready, uint64 now_ms)
 	{
 		case MTM_CONNECT_GOES_ON:
 			if (l->connect.lookup != NULL && now_ms > began_ms + START_LIMIT_MS)
-				note_error(id, MTM_LINK_UNREACHABLE, "no answer yet from the resolver of host names");
+				note_error(id, MTM_LINK_UNREACHABLE, MTM_CAUSE_NONE, "no answer yet from the resolver of host names");
 			if (l->connect.conn == NULL)
 				break;
 
@@ -385,7 +385,7 @@ go_on_connecting(int id, bool ready, uint64 now_ms)
 			break;
 		case MTM_CONNECT_FAILED:
 			close_faulty_link(id, now_ms, l->connect.answered ? MTM_LINK_NOT_LET_IN : MTM_LINK_UNREACHABLE,
-							  l->connect.error);
+							  MTM_CAUSE_NONE, l->connect.error);
 			/* what the attempt took, it has waited */
 			l->retry_ms = Max(now_ms, began_ms + l->retry_delay_ms);
 			break;
@@ -498,6 +498,7 @@ handle_starting(int id, uint64 now_ms)
 {
 	Link	   *l = &links[id];
 	MtmLinkFault fault;
+	MtmCause	cause;
 	PGresult   *res;
 	ExecStatusType status;
 	const char *sqlstate;
@@ -511,14 +512,15 @@ handle_starting(int id, uint64 now_ms)
 		return;
 	res = PQgetResult(l->conn);
 	fault = fault_of(res);
+	cause = mtm_cause_of_answer(res);
 	status = PQresultStatus(res);
 	sqlstate = PQresultErrorField(res, PG_DIAG_SQLSTATE);
 	if (sqlstate != NULL && strcmp(sqlstate, MTM_GIVEN_UP_SQLSTATE) == 0)
-		mtm_renewal_told(id, PQresultErrorField(res, PG_DIAG_MESSAGE_PRIMARY));
+		mtm_renewal_told(id, cause, PQresultErrorField(res, PG_DIAG_MESSAGE_PRIMARY));
 	PQclear(res);
 	if (status != PGRES_COPY_BOTH)
 	{
-		close_with_fault(id, now_ms, fault);
+		close_with_fault(id, now_ms, fault, cause);
 		return;
 	}
 	l->state = LINK_UP;

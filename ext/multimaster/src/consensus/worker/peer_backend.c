@@ -103,13 +103,15 @@ check_caller(int from, uint64 cluster)
 				(errcode(MTM_GIVEN_UP),
 				 errmsg("node %d " MTM_REPLACED_PHRASE, from),
 				 errdetail("This connection comes from the server that had its ID before."),
-				 errhint("Stop that server, and disable its service.")));
+				 errhint("Stop that server, and disable its service."),
+				 mtm_errcause(MTM_CAUSE_REPLACED)));
 	mtm_duplicate_note_call();
 	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
 	if (mtm_peer_links->refusal[0] != '\0')
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("node %d" MTM_LINK_DISABLED "%s", mtm_shared->my_id, mtm_peer_links->refusal),
+				 mtm_errcause(mtm_peer_links->refusal_cause),
 				 errhidestmt(true)));
 	LWLockRelease(mtm_shared->status_lock);
 	mtm_duplicate_check_caller(from, debug_query_string);

@@ -188,10 +188,11 @@ end_receiver(int from)
 }
 
 void
-mtm_received_refuse(const char *why)
+mtm_received_refuse(MtmCause cause, const char *why)
 {
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	strlcpy(mtm_peer_links->refusal, why, sizeof(mtm_peer_links->refusal));
+	mtm_peer_links->refusal_cause = cause;
 	LWLockRelease(mtm_shared->status_lock);
 	for (int from = 1; from <= MTM_MAX_NODES && why[0] != '\0'; from++)
 		end_receiver(from);

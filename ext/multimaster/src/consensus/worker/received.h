@@ -33,12 +33,13 @@ typedef struct MtmPeerLinks
 	pg_atomic_uint32 receivers_lost;
 	MtmRing    *inbox;			/* peer backends -> worker */
 	char		refusal[MTM_REASON_MAX];	/* why no link is accepted; under status_lock */
+	MtmCause	refusal_cause;
 } MtmPeerLinks;
 
 extern MtmPeerLinks *mtm_peer_links;
 
 /* A node that has left consensus sends nothing, so it tells its peers why by refusing their links.  "" accepts them again. */
-extern void mtm_received_refuse(const char *why);
+extern void mtm_received_refuse(MtmCause cause, const char *why);
 
 /* that mtm_received_add_events() adds at most */
 #define MTM_RECEIVED_EVENTS	(MTM_MAX_NODES + 1)

@@ -269,6 +269,7 @@ mtm_renewal_carry_out(MtmNodeConfig *node)
 	{
 		LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 		mtm_shared->reason[0] = '\0';
+		mtm_shared->cause = MTM_CAUSE_NONE;
 		LWLockRelease(mtm_shared->status_lock);
 		ereport(LOG,
 				(errmsg("this node continues in cluster %s, which replaces %s", r.cluster, r.former)));
@@ -303,7 +304,7 @@ mtm_renewal_is_former(uint64 cluster)
 }
 
 void
-mtm_renewal_told(int by, const char *why)
+mtm_renewal_told(int by, MtmCause cause, const char *why)
 {
 	MtmNodeConfig config;
 
@@ -311,8 +312,9 @@ mtm_renewal_told(int by, const char *why)
 		return;
 	snprintf(config.ended, sizeof(config.ended),
 			 "node %d says that the cluster goes on without this node, which %s", by,
-			 why != NULL && strstr(why, MTM_REPLACED_PHRASE) != NULL ? MTM_REPLACED_PHRASE "; stop this one permanently" :
+			 cause == MTM_CAUSE_REPLACED ? MTM_REPLACED_PHRASE "; stop this one permanently" :
 			 "was given up as lost; rebuild needed");
+	config.ended_cause = cause == MTM_CAUSE_REPLACED ? cause : MTM_CAUSE_REBUILD;
 	mtm_node_file_save(&config);
 	ereport(LOG,
 			(errmsg("this node no longer participates in the cluster: %s", config.ended),

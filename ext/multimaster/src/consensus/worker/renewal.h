@@ -13,8 +13,6 @@
 /* What a lost node that comes back is told */
 #define MTM_GIVEN_UP			ERRCODE_SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLCONNECTION
 #define MTM_GIVEN_UP_SQLSTATE	"08004"
-/* In the message of that error, if the node was rebuilt elsewhere */
-#define MTM_REPLACED_PHRASE		"was replaced by another server"
 
 /* What is to become of this node, as asked by a backend */
 typedef struct MtmRenewal
@@ -40,6 +38,6 @@ extern void mtm_renewal_carry_out(MtmNodeConfig *node);
 /* Does this node's cluster go on from that one? */
 extern bool mtm_renewal_is_former(uint64 cluster);
 /* Another member says that its cluster goes on without this node */
-extern void mtm_renewal_told(int by, const char *why);
+extern void mtm_renewal_told(int by, MtmCause cause, const char *why);
 
 #endif							/* MTM_RENEWAL_H */

@@ -106,30 +106,33 @@ static char *frame_buf = NULL;
 static size_t frame_size = 0;
 
 static void
-set_reason(const char *reason)
+set_reason(MtmCause cause, const char *reason)
 {
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	if (mtm_shared->reason[0] == '\0')
+	{
 		strlcpy(mtm_shared->reason, reason, sizeof(mtm_shared->reason));
+		mtm_shared->cause = cause;
+	}
 	LWLockRelease(mtm_shared->status_lock);
 }
 
 /* W2 */
 static void
-stop_consensus(const char *why)
+stop_consensus(MtmCause cause, const char *why)
 {
 	if (stopped)
 		return;
 	stopped = true;
-	set_reason(why);
+	set_reason(cause, why);
 	ereport(LOG,
 			(errmsg("this node leaves consensus: %s", why),
 			 errdetail("PostgreSQL stays up; the node refuses replicated writes."),
-			 node.ended[0] != '\0' ? 0 :
+			 cause != MTM_CAUSE_OTHER ? 0 :
 			 errhint("Fix the cause, then restart the server, or rebuild the node.")));
 	if (order)
 		order_stop(order);
-	mtm_received_refuse(why);
+	mtm_received_refuse(cause, why);
 	mtm_database_end();
 	mtm_database_lost_majority();
 	status_dirty = true;
@@ -140,7 +143,7 @@ static void
 need_rebuild(const char *why)
 {
 	needs_rebuild = true;
-	stop_consensus(psprintf("this node is too far behind: %s; rebuild needed", why));
+	stop_consensus(MTM_CAUSE_REBUILD, psprintf("this node is too far behind: %s; rebuild needed", why));
 }
 
 /* W7.  If the node file cannot be written, the next worker finds the same cause. */
@@ -156,7 +159,8 @@ leave_diverged(const char *evidence)
 		snprintf(node.ended, sizeof(node.ended),
 				 "its history has diverged from the cluster's, probably because a member's disk was restored from a snapshot: %s; "
 				 "it must be dropped and added again", evidence);
-	stop_consensus(node.ended);
+	node.ended_cause = MTM_CAUSE_REBUILD;
+	stop_consensus(node.ended_cause, node.ended);
 	mtm_node_file_save(&node);
 }
 
@@ -198,7 +202,10 @@ check_history(void)
 static void
 stop_for_log_error(const struct log_error *error)
 {
-	stop_consensus(error->status == LOG_CORRUPT && mtm_has_database ? psprintf("%s; rebuild needed", error->message) : error->message);
+	if (error->status == LOG_CORRUPT)
+		stop_consensus(MTM_CAUSE_REBUILD, psprintf("%s%s", error->message, mtm_has_database ? "; rebuild needed" : ""));
+	else
+		stop_consensus(MTM_CAUSE_OTHER, error->message);
 }
 
 static bool
@@ -325,7 +332,8 @@ op_decided(void *arg, uint64_t index, const struct raft_entry *entry,
 		return;
 	if (entry->type == RAFT_ENTRY_DATA && wire_entry_version(entry->data, entry->len) > WIRE_ENTRY_VERSION)
 	{
-		stop_consensus(psprintf("log entry %llu was written by version %u of the entries, this build reads up to %d",
+		stop_consensus(MTM_CAUSE_OTHER,
+					   psprintf("log entry %llu was written by version %u of the entries, this build reads up to %d",
 								(unsigned long long) index,
 								wire_entry_version(entry->data, entry->len), WIRE_ENTRY_VERSION));
 		return;
@@ -335,7 +343,7 @@ op_decided(void *arg, uint64_t index, const struct raft_entry *entry,
 		/* so that the next start finds it, too */
 		mtm_epoch_retract();
 		needs_rebuild = true;
-		stop_consensus("this data directory is an old copy of the node, which has run since the copy was made; rebuild needed");
+		stop_consensus(MTM_CAUSE_REBUILD, "this data directory is an old copy of the node, which has run since the copy was made; rebuild needed");
 		return;
 	}
 	mtm_anchor_advance(index, entry->term, epoch_of(entry));
@@ -583,7 +591,7 @@ update_members(void)
 	n = mtm_config_parse(config, len, members);
 	if (n < 0)
 	{
-		stop_consensus("the cluster configuration in the log is damaged");
+		stop_consensus(MTM_CAUSE_REBUILD, "the cluster configuration in the log is damaged");
 		return;
 	}
 	mtm_own_addresses_replace(members, n);
@@ -689,7 +697,7 @@ open_store(void)
 	if (node.ended[0] != '\0')
 	{
 		publish_last_members();
-		stop_consensus(node.ended);
+		stop_consensus(node.ended_cause, node.ended);
 		return;
 	}
 	if (store == NULL)
@@ -706,7 +714,8 @@ open_store(void)
 	}
 	if (misfit)
 	{
-		stop_consensus(psprintf("%s; %srebuild needed", misfit,
+		stop_consensus(MTM_CAUSE_REBUILD,
+					   psprintf("%s; %srebuild needed", misfit,
 								node.lost_position ? "" : "if the database or directory \"" MTM_DIRECTORY "\" was restored without the other, "));
 		return;
 	}
@@ -1097,7 +1106,7 @@ mtm_consensus_main(Datum arg)
 	before_shmem_exit(forget_worker, 0);
 	mtm_shared->worker_procno = mtm_my_procno;
 
-	mtm_received_refuse("");
+	mtm_received_refuse(MTM_CAUSE_NONE, "");
 	start_node();
 	if (node.eventual)
 	{

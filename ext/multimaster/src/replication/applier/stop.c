@@ -247,7 +247,7 @@ disable(const MtmFailedEntry *failed, const char *who)
 								  mtm_error_text(failed->error));
 	const char *remedy;
 
-	mtm_divergence_stop(pnstrdup(reason, pg_mbcliplen(reason, strlen(reason), MTM_REASON_MAX - 1)), upgraded);
+	mtm_divergence_stop(mtm_cause_of_error(failed->error), pnstrdup(reason, pg_mbcliplen(reason, strlen(reason), MTM_REASON_MAX - 1)), upgraded);
 	remedy = mtm_divergence_remedy();
 	ereport(LOG,
 			(errmsg("this node stops applying: %s", reason),

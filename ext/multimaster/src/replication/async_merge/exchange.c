@@ -155,7 +155,7 @@ rest(MtmPeer *peer, const char *why)
 	if (peer->answers)
 		ereport(LOG, (errmsg("lost the connection to node %d: %s", peer->id, why)));
 	peer->answers = peer->backlog = false;
-	mtm_link_failed(peer->id, MTM_LINK_UNREACHABLE, why);
+	mtm_link_failed(peer->id, MTM_LINK_UNREACHABLE, MTM_CAUSE_NONE, why);
 	/* not before: why may be its last message */
 	PQclear(peer->answer);
 	peer->answer = NULL;
@@ -362,6 +362,7 @@ handle_error(MtmPeer *peer, ErrorData *error)
 	bool		quiet = ERRCODE_TO_CATEGORY(error->sqlerrcode) == ERRCODE_TRANSACTION_ROLLBACK ||
 		error->sqlerrcode == ERRCODE_UNIQUE_VIOLATION || error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE ||
 		error->sqlerrcode == ERRCODE_QUERY_CANCELED;
+	const char *const why = "reconnecting after an error";
 	int			attempts = ++peer->attempts;
 	merge_version upto;
 
@@ -383,7 +384,8 @@ handle_error(MtmPeer *peer, ErrorData *error)
 	StartTransactionCommand();
 	mtm_progress_read(peer->id, &upto, &peer->place);
 	CommitTransactionCommand();
-	rest(peer, MTM_LINK_OWN_ERROR);
+	rest(peer, why);
+	mtm_link_failed(peer->id, MTM_LINK_OWN_ERROR, MTM_CAUSE_NONE, why);
 	peer->backlog = true;
 	peer->due_ms = now_ms() + Min(ERROR_RETRY_MIN_MS << Min(attempts, 12),
 								  mtm_resume_is_active() ? RESUME_RETRY_MS : ERROR_RETRY_MAX_MS);
@@ -518,15 +520,16 @@ take_answer(MtmPeer *peer)
 		const char *state = answer ? PQresultErrorField(answer, PG_DIAG_SQLSTATE) : NULL;
 		bool		said_so = (state != NULL);
 		bool		worked = peer->answers;
+		MtmCause	cause = mtm_cause_of_answer(answer);
 
 		if (state != NULL && strcmp(state, MTM_PARTED_SQLSTATE) == 0)
-			mtm_journal_give_up(MTM_PARTED_REASON);
+			mtm_journal_give_up(MTM_CAUSE_PARTED, MTM_PARTED_REASON);
 		PQclear(answer);
 		rest(peer, why);
 		if (said_so && worked)
-			mtm_link_failed(peer->id, MTM_LINK_UNREACHABLE, "its server ended the connection");
+			mtm_link_failed(peer->id, MTM_LINK_UNREACHABLE, MTM_CAUSE_NONE, "its server ended the connection");
 		else if (said_so)
-			mtm_link_failed(peer->id, MTM_LINK_NOT_LET_IN, why);
+			mtm_link_failed(peer->id, MTM_LINK_NOT_LET_IN, cause, why);
 		pfree(why);
 		return;
 	}
@@ -553,7 +556,7 @@ serve_peer(MtmPeer *peer, bool ready)
 					break;
 				case MTM_CONNECT_FAILED:
 					mtm_link_failed(peer->id, peer->connect.answered ? MTM_LINK_NOT_LET_IN : MTM_LINK_UNREACHABLE,
-									peer->connect.error);
+									MTM_CAUSE_NONE, peer->connect.error);
 					peer->backlog = false;
 					peer->state = PEER_RESTS;
 					peer->due_ms = now_ms() + RETRY_MS;
@@ -587,7 +590,7 @@ load_members(void)
 
 	mtm_conflict_log_load();
 	if ((mtm_shared->retired & MTM_RETIRED_NODE(mtm_shared->my_id)) != 0)
-		mtm_journal_give_up(MTM_PARTED_REASON);
+		mtm_journal_give_up(MTM_CAUSE_PARTED, MTM_PARTED_REASON);
 	if (mtm_shared->disabled)
 		n = 0;
 	for (int id = 1; id <= MTM_MAX_NODES; id++)

@@ -66,7 +66,8 @@ give_way(int node, int sender, const struct timeline *theirs, merge_version comm
 
 	if (newest > common)
 	{
-		mtm_journal_give_up(psprintf("it has merged changes from node %d, whose " MTM_SET_BACK_PHRASE
+		mtm_journal_give_up(MTM_CAUSE_SET_BACK,
+							psprintf("it has merged changes from node %d, whose " MTM_SET_BACK_PHRASE
 									 ", and node %d knows the history that was lost there", node, sender));
 		return;
 	}

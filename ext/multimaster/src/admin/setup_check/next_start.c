@@ -1,0 +1,104 @@
+/*-------------------------------------------------------------------------
+ *
+ * next_start.c
+ *		Finds out in advance whether this node would start and replicate after a restart.
+ *
+ * A reboot or a package upgrade does not ask first, so the status must know at all times.  The check
+ * reads the configuration files and makes a trial start, which is too slow for the diagnosis.  It
+ * therefore runs in the background, and leaves its result in shared memory.  That happens after each
+ * reload, and now and then for files that were edited without one.
+ *
+ *-------------------------------------------------------------------------
+ */
+#include "postgres.h"
+
+#include "storage/lwlock.h"
+
+#include "base/util/util.h"
+#include "config.h"
+#include "match_private.h"
+#include "start_query.h"
+
+#define IDLE_MS		600000
+/* An obstacle such as a missing library can go away without a reload. */
+#define REPEAT_MS	10000
+
+/* Protected by status_lock */
+typedef struct NextStart
+{
+	uint64		due_ms;			/* by the lease clock */
+	char		obstacle[MTM_REASON_MAX];
+} NextStart;
+
+static NextStart *next_start;
+
+static void
+init_area(void *memory)
+{
+	next_start = memory;
+}
+
+void
+mtm_next_start_init(void)
+{
+	mtm_shared_area_add("multimaster next start", sizeof(NextStart), 0, init_area);
+}
+
+static void
+set_due(uint64 due_ms)
+{
+	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
+	next_start->due_ms = due_ms;
+	LWLockRelease(mtm_shared->status_lock);
+}
+
+bool
+mtm_next_start_is_due(void)
+{
+	bool		due;
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	due = next_start->due_ms <= mtm_lease_clock_ms();
+	LWLockRelease(mtm_shared->status_lock);
+	return due;
+}
+
+/* Has the check repeated in the background */
+void
+mtm_next_start_request(void)
+{
+	set_due(0);
+}
+
+/* Checks now, and publishes the result.  Returns what completes "this node would", or NULL.  Needs a transaction. */
+const char *
+mtm_next_start_check(void)
+{
+	const uint64 retry_ms = mtm_lease_clock_ms() + REPEAT_MS;
+	const char *obstacle;
+
+	/* This remains in effect after an error.  A reload during the check replaces it. */
+	set_due(retry_ms);
+	obstacle = mtm_match_value("SELECT o FROM " MTM_FILES_OBSTACLE " o WHERE o IS NOT NULL", NULL);
+	if (obstacle == NULL)
+		obstacle = mtm_config_start_obstacle();
+
+	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
+	strlcpy(next_start->obstacle, obstacle != NULL ? obstacle : "", sizeof(next_start->obstacle));
+	if (obstacle == NULL && next_start->due_ms == retry_ms)
+		next_start->due_ms += IDLE_MS;
+	LWLockRelease(mtm_shared->status_lock);
+	return obstacle;
+}
+
+/* The result of the last check */
+const char *
+mtm_next_start_obstacle(void)
+{
+	char		obstacle[MTM_REASON_MAX];
+
+	LWLockAcquire(mtm_shared->status_lock, LW_SHARED);
+	strlcpy(obstacle, next_start->obstacle, sizeof(obstacle));
+	LWLockRelease(mtm_shared->status_lock);
+	return obstacle[0] != '\0' ? pstrdup(obstacle) : NULL;
+}

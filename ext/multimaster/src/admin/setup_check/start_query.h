@@ -1,0 +1,21 @@
+/*-------------------------------------------------------------------------
+ *
+ * start_query.h
+ *		The SQL that finds mistakes in a server's configuration files.
+ *
+ * The mtm command also runs it, on nodes of earlier releases.
+ *
+ *-------------------------------------------------------------------------
+ */
+#ifndef MTM_START_QUERY_H
+#define MTM_START_QUERY_H
+
+/* An expression that completes "this node would", or is NULL */
+#define MTM_FILES_OBSTACLE \
+	"coalesce((SELECT format('not start: %s, line %s: %s', sourcefile, sourceline, error)" \
+	"  FROM pg_file_settings WHERE name IS NULL AND sourcefile IS NOT NULL LIMIT 1)," \
+	" (SELECT format('not start: pg_hba.conf, line %s: %s', line_number, error) FROM pg_hba_file_rules WHERE type IS NULL LIMIT 1)," \
+	" (SELECT 'listen on another port than the other nodes expect' FROM pg_file_settings f JOIN pg_settings s USING (name)" \
+	"  WHERE name = 'port' AND error IS NOT NULL AND source <> 'command line' LIMIT 1))"
+
+#endif							/* MTM_START_QUERY_H */
