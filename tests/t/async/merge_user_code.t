@@ -43,4 +43,21 @@ $c->everywhere_is('SELECT c.id FROM closed.child c JOIN closed.parent p ON p.id 
 check_local_serial($c);
 check_failing_index($c);
 
+$c->query(1, <<'SQL');
+CREATE FUNCTION moody(v int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$
+BEGIN
+	IF current_setting('test.moody', true) = 'on' AND current_setting('session_replication_role') = 'replica' THEN
+		RAISE serialization_failure;
+	END IF;
+	RETURN v;
+END $$;
+CREATE TABLE moody (id int PRIMARY KEY, v int);
+CREATE UNIQUE INDEX moody_v ON moody (moody(v));
+SQL
+$c->query(1, 'SET test.moody = on; INSERT INTO moody VALUES (1, 1), (2, 2)');
+$c->everywhere_is('SELECT count(*) FROM moody', 2, 'a unique index that keeps asking for a retry is given up');
+like(($c->try(2, 'INSERT INTO moody VALUES (3, 1)'))[1], qr/^25006: .*index "moody_v" is invalid/, 'that node refuses inserts');
+$c->query(2, $_) for 'DELETE FROM moody WHERE id = 2', 'REINDEX INDEX moody_v', 'INSERT INTO moody VALUES (3, 3)';
+$c->everywhere_is('SELECT sum(id) FROM moody', 4, 'until the index is rebuilt');
+
 done_testing();

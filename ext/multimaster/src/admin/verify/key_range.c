@@ -99,6 +99,12 @@ begin_range(const MtmScanTable *table, const Datum *start, const Datum *stop)
 	int			n = 0;
 	IndexScanDesc scan;
 
+	/* the rows that it lacks would look like a difference */
+	if (!table->index->rd_index->indisvalid)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("cannot compare a key range because index \"%s\" is invalid", RelationGetRelationName(table->index)),
+				 errhint("Rebuild it with REINDEX INDEX.")));
 	if (start != NULL)
 		init_scan_key(&keys[n++], table->index, BTGreaterEqualStrategyNumber, start);
 	if (stop != NULL)

@@ -1,148 +1,247 @@
 /*-------------------------------------------------------------------------
  *
  * failing_index.c
- *		Gives up an index that cannot take a committed row, so that the node can go on.
+ *		Attributes an applier's errors to valid indexes, and limits their user-defined code.
  *
- * The origin cannot rule this out.  Its update may have been HOT, a function may not be as
- * immutable as it claims, and a value that contains OIDs compresses differently on each node.
+ * A valid index does not run behind the shield, because a row cannot be stored without it.  The
+ * applier fails and retries instead, and gives the index up if the error lasts
+ * (replication/changes/invalid_index.c).  But a function can also hang, end the process, or raise
+ * an error that the applier would retry forever.  This file turns all three into a lasting error.
  *
- * I1. The index is marked invalid, on this node only, before the row is stored.  That has its own
- *	   transaction, because the one that stores the row may stay prepared.
- * I2. It remains ready, so local writes are still checked against it and certified by its keys.
- * I3. An index is never given up if the nodes must agree that it is valid: one that can identify
- *	   rows or be referenced, or by which an asynchronous cluster resolves conflicts.
+ * W1. Only user-defined code counts.  It is running when an error context has been pushed since
+ *	   mtm_failing_index_enter(), as SQL and all procedural languages do.  Waits for a disk or for a
+ *	   lock that will be released do not count, and a paused process receives no pulses.
+ * W2. Each row has the whole of multimaster.trigger_timeout, so no transaction is too large.
+ * W3. An index collects strikes for one transaction.  With MAX_STRIKES, any process that uses it for
+ *	   that transaction fails at once, with an error that is not transient.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
-#include "access/htup_details.h"
-#include "access/table.h"
-#include "catalog/indexing.h"
-#include "storage/lmgr.h"
+#include "miscadmin.h"
+#include "storage/ipc.h"
+#include "storage/proc.h"
 #include "utils/guc.h"
-#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
-#include "utils/snapmgr.h"
-#include "utils/syscache.h"
+#include "utils/wait_event.h"
 
 #include "shield_private.h"
 
-typedef struct Suspect
+#define MAX_STRIKES		10
+#define EXIT_STRIKES	4		/* a restart takes much longer than a retry */
+#define WAIT_CLASS_MASK	0xFF000000U
+
+/* W3.  There is no lock: only processes in which user-defined code has just failed write to it. */
+typedef struct Record
 {
-	Oid			index;			/* InvalidOid if there is none */
-	Oid			table;
-	bool		evaluates;		/* it has expressions or a predicate */
-	bool		runs_user_code;
-} Suspect;
+	struct wire_txid txid;
+	Oid			index;
+	int			strikes;
+	char		reason[96];		/* of the last strike */
+} Record;
 
-static bool invalidate_failing_indexes;
+bool		mtm_invalidate_failing_indexes;
 
-static Suspect in_use;
-static Suspect at_abort;
+/* In shared memory, by origin: an asynchronous cluster merges other origins' transactions between two attempts */
+static Record *records;
 
-void
-mtm_failing_index_enter(Relation index, bool runs_user_code)
+static MtmFailingIndex in_use;
+static MtmFailingIndex at_abort;
+static int	nest_level;
+
+/* Shared with the signal handler */
+static volatile sig_atomic_t watching = false;
+static volatile sig_atomic_t pulses = 0;
+static volatile sig_atomic_t overdue_pulses = 0;
+static volatile sig_atomic_t blocked = false;	/* since the last pulse */
+static ErrorContextCallback *volatile outer_context;
+
+static Record *
+record_of(const MtmFailingIndex *suspect)
 {
-	Form_pg_index form = index->rd_index;
-	bool		evaluates = !heap_attisnull(index->rd_indextuple, Anum_pg_index_indexprs, NULL) ||
-		!heap_attisnull(index->rd_indextuple, Anum_pg_index_indpred, NULL);
-
-	/* I3 */
-	if (form->indisunique && (!evaluates || mtm_shared->eventual))
-		mtm_failing_index_leave();
-	else
-		in_use = (Suspect) {form->indexrelid, form->indrelid, evaluates, runs_user_code};
+	return &records[Min(suspect->txid.origin, MTM_MAX_NODES)];
 }
 
+static bool
+is_about(const Record *record, const MtmFailingIndex *suspect)
+{
+	return record->txid.epoch == suspect->txid.epoch && record->txid.number == suspect->txid.number;
+}
+
+/* W3 */
+static void
+strike(const MtmFailingIndex *suspect, int strikes, const char *reason)
+{
+	Record	   *record = record_of(suspect);
+
+	Assert(OidIsValid(suspect->index));
+	if (!is_about(record, suspect))
+		*record = (Record) {.txid = suspect->txid};
+	strlcpy(record->reason, reason, sizeof(record->reason));
+	record->index = suspect->index;
+	record->strikes += strikes;
+}
+
+static void
+fail_if_struck_out(void)
+{
+	const Record *record = record_of(&in_use);
+
+	if (likely(record->index != in_use.index || record->strikes < MAX_STRIKES || !is_about(record, &in_use)))
+		return;
+	in_use.struck_out = true;
+	ereport(ERROR,
+			(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+			 errmsg("a function of index \"%s\" %s", get_rel_name(in_use.index), record->reason)));
+}
+
+/* W1 */
+static bool
+is_in_user_code(void)
+{
+	return watching && error_context_stack != outer_context && (MyProc->waitLock == NULL || blocked);
+}
+
+static void
+stop_watching(void)
+{
+	watching = false;
+	if (likely(overdue_pulses == 0))
+		return;
+	overdue_pulses = 0;
+	QueryCancelPending = false;
+	strike(&in_use, MAX_STRIKES, "has exceeded multimaster.trigger_timeout");
+}
+
+/* The work on this index for one row begins.  May be repeated without mtm_failing_index_leave(). */
+void
+mtm_failing_index_enter(Relation index)
+{
+	stop_watching();
+	in_use = (MtmFailingIndex) {RelationGetRelid(index), index->rd_index->indrelid, mtm_apply_position.txid};
+	fail_if_struck_out();
+	nest_level = GetCurrentTransactionNestLevel();
+	outer_context = error_context_stack;
+	pulses = 0;
+	blocked = false;
+	watching = true;
+}
+
+/* Raises an error if a function has caught its cancellation, because its result may then be wrong */
 void
 mtm_failing_index_leave(void)
 {
+	if (watching)
+	{
+		stop_watching();
+		fail_if_struck_out();
+	}
 	in_use.index = InvalidOid;
+}
+
+/* The current lock wait may never end, because the lock is a session's or a prepared transaction's */
+void
+mtm_failing_index_is_blocked(void)
+{
+	const LOCK *lock = MyProc->waitLock;
+
+	/* W1: a uniqueness check that waits for a transaction pushes one error context, too */
+	blocked = watching && lock != NULL && error_context_stack != outer_context &&
+		(lock->tag.locktag_type != LOCKTAG_TRANSACTION || error_context_stack->previous != outer_context);
+}
+
+/* In the signal handler.  Returns whether a function has delayed this node for another second. */
+bool
+mtm_failing_index_pulse(int timeout)
+{
+	const uint32 wait = *my_wait_event_info & WAIT_CLASS_MASK;
+	const bool	counts = timeout > 0 && is_in_user_code() && wait != PG_WAIT_IO && wait != PG_WAIT_LWLOCK;
+
+	blocked = false;
+	if (counts && ++pulses > timeout)
+		mtm_shield_cancel(++overdue_pulses);
+	return counts && pulses > 1;
+}
+
+/* An error context callback, which sees the stack of contexts as it is where a message is raised */
+static void
+note_message(void *arg)
+{
+	if (watching)
+		in_use.raised = is_in_user_code() ? geterrcode() : 0;
+}
+
+static void
+note_exit(int code, Datum arg)
+{
+	/* an early applier is terminated when it is in the way */
+	if (watching && in_use.raised != 0 && !mtm_am_early_applier)
+		strike(&in_use, EXIT_STRIKES, "was running when the applier exited repeatedly");
+	stop_watching();
+}
+
+/* Call after the abort */
+void
+mtm_failing_index_note_failure(const ErrorData *error)
+{
+	char		reason[sizeof(records->reason)];
+
+	/* an early applier is canceled when it is in the way, and a real deadlock is not the function's fault */
+	if (!OidIsValid(at_abort.index) || at_abort.raised != error->sqlerrcode || !mtm_error_is_transient(error->sqlerrcode) ||
+		mtm_am_early_applier || (error->funcname != NULL && strcmp(error->funcname, "DeadLockReport") == 0) ||
+		(is_about(record_of(&at_abort), &at_abort) && record_of(&at_abort)->strikes >= MAX_STRIKES))
+		return;
+	snprintf(reason, sizeof(reason), "keeps raising SQLSTATE %s", unpack_sql_state(error->sqlerrcode));
+	strike(&at_abort, 1, reason);
+}
+
+/* Returns the index that was in use at the last abort, if any.  One that has struck out gets a new chance. */
+MtmFailingIndex
+mtm_failing_index_take(void)
+{
+	const MtmFailingIndex suspect = at_abort;
+
+	at_abort.index = InvalidOid;
+	if (OidIsValid(suspect.index) && suspect.struck_out)
+		record_of(&suspect)->strikes = 0;
+	return suspect;
+}
+
+void
+mtm_failing_index_subtransaction_aborts(void)
+{
+	/* the index remains the suspect, because our caller may raise the error again */
+	if (watching && GetCurrentTransactionNestLevel() <= nest_level)
+		stop_watching();
+	else if (overdue_pulses > 0)
+		mtm_shield_cancel(overdue_pulses);
 }
 
 void
 mtm_failing_index_transaction(XactEvent event)
 {
-	if (event != XACT_EVENT_ABORT)
-		mtm_failing_index_leave();
-	at_abort = in_use;
-	mtm_failing_index_leave();
+	Assert(!watching || event == XACT_EVENT_ABORT);
+	stop_watching();
+	at_abort = event == XACT_EVENT_ABORT ? in_use : (MtmFailingIndex) {0};
+	in_use.index = InvalidOid;
 }
 
-/* As opposed to damage, or rows that differ between the nodes.  A user's function can cause any error. */
-static bool
-is_fault_of(const Suspect *suspect, int sqlerrcode)
+void
+mtm_failing_index_begin_process(void)
 {
-	int			category = ERRCODE_TO_CATEGORY(sqlerrcode);
+	static ErrorContextCallback callback = {.callback = note_message};
 
-	if (mtm_error_is_transient(sqlerrcode))
-		return false;
-	if (suspect->runs_user_code || category == ERRCODE_PROGRAM_LIMIT_EXCEEDED)
-		return true;
-	return suspect->evaluates && category != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION &&
-		category != ERRCODE_INTERNAL_ERROR && category != ERRCODE_SYSTEM_ERROR;
+	callback.previous = error_context_stack;
+	error_context_stack = &callback;
+	before_shmem_exit(note_exit, 0);
 }
 
-/* I1, I2.  Returns false if that cannot help. */
-static bool
-mark_invalid(const Suspect *suspect)
+static void
+init_memory(void *memory)
 {
-	HeapTuple	tuple;
-	Form_pg_index form;
-	Relation	catalog;
-
-	LockRelationOid(suspect->table, RowExclusiveLock);
-	tuple = SearchSysCacheCopy1(INDEXRELID, ObjectIdGetDatum(suspect->index));
-	/* the failed transaction may have created it */
-	if (!HeapTupleIsValid(tuple))
-		return false;
-	form = (Form_pg_index) GETSTRUCT(tuple);
-	if (!form->indisvalid)
-		return false;
-	form->indisvalid = false;
-	catalog = table_open(IndexRelationId, RowExclusiveLock);
-	PushActiveSnapshot(GetTransactionSnapshot());
-	CatalogTupleUpdate(catalog, &tuple->t_self, tuple);
-	PopActiveSnapshot();
-	table_close(catalog, RowExclusiveLock);
-	CacheInvalidateRelcacheByRelid(suspect->table);
-	return true;
-}
-
-static bool
-give_up(const Suspect *suspect, const ErrorData *error)
-{
-	MtmShielded	object;
-	bool		helps;
-
-	StartTransactionCommand();
-	helps = mark_invalid(suspect);
-	if (helps)
-		mtm_shield_describe(&object, MTM_SHIELDED_INDEX, suspect->index, get_rel_name(suspect->index), suspect->table);
-	CommitTransactionCommand();
-	/* not earlier, because the reports of valid indexes are discarded */
-	if (helps)
-		mtm_failure_report(&object, error->sqlerrcode, error->message);
-	return helps;
-}
-
-bool
-mtm_failing_index_give_up(const ErrorData *error)
-{
-	MemoryContext context = CurrentMemoryContext;
-	Suspect		suspect = at_abort;
-	bool		helps;
-
-	Assert(!IsTransactionState());
-	at_abort.index = InvalidOid;
-	if (!invalidate_failing_indexes || !OidIsValid(suspect.index) || !is_fault_of(&suspect, error->sqlerrcode))
-		return false;
-	/* after an error here, the process is restarted and comes to the same row again */
-	helps = give_up(&suspect, error);
-	MemoryContextSwitchTo(context);
-	return helps;
+	records = memset(memory, 0, sizeof(Record) * (MTM_MAX_NODES + 1));
 }
 
 void
@@ -151,6 +250,7 @@ mtm_failing_index_init(void)
 	DefineCustomBoolVariable("multimaster.invalidate_failing_indexes",
 							 "Marks an index invalid if it cannot take a row from another node.",
 							 "Otherwise, this node stops applying changes.",
-							 &invalidate_failing_indexes,
+							 &mtm_invalidate_failing_indexes,
 							 true, PGC_SIGHUP, 0, NULL, NULL, NULL);
+	mtm_shared_area_add("multimaster failing indexes", sizeof(Record) * (MTM_MAX_NODES + 1), 0, init_memory);
 }

@@ -30,6 +30,7 @@
 #include "utils/builtins.h"
 #include "utils/inval.h"
 #include "utils/lsyscache.h"
+#include "utils/rel.h"
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 
@@ -278,6 +279,7 @@ mtm_failure_report(const MtmShielded *object, int sqlerrcode, const char *messag
 	bool		is_index = object->kind == MTM_SHIELDED_INDEX;
 	uint64		now_ms = mtm_lease_clock_ms();
 	Failure    *failure;
+	bool		was_given_up;
 	bool		is_news;
 
 	if (message == NULL)
@@ -286,7 +288,10 @@ mtm_failure_report(const MtmShielded *object, int sqlerrcode, const char *messag
 	failure = find(object);
 	if (failure == NULL)
 		failure = add();
+	was_given_up = is_index && failure->object.ran_on_origin;
 	failure->object = *object;
+	failure->object.ran_on_origin |= was_given_up;
+	shared->unsaved |= is_index && object->ran_on_origin;
 	failure->node = mtm_my_id();
 	failure->sqlerrcode = sqlerrcode;
 	failure->failed++;
@@ -318,7 +323,7 @@ mtm_failure_suspend(const MtmShielded *object, uint64 ms)
 	LWLockAcquire(shared->lock, LW_EXCLUSIVE);
 	failure = find(object);
 	if (failure != NULL)
-		failure->suspended_until_ms = mtm_lease_clock_ms() + ms;
+		failure->suspended_until_ms = object->kind == MTM_SHIELDED_INDEX ? PG_UINT64_MAX : mtm_lease_clock_ms() + ms;
 	LWLockRelease(shared->lock);
 }
 
@@ -367,6 +372,40 @@ mtm_failure_report_index(Oid index, const ErrorData *error)
 	mtm_failure_report(&object, error->sqlerrcode, error->message);
 }
 
+/* Reports a valid index that the current transaction marks invalid */
+void
+mtm_failure_give_up_index(const MtmFailingIndex *suspect, const ErrorData *error)
+{
+	MtmShielded	object;
+
+	mtm_shield_describe(&object, MTM_SHIELDED_INDEX, suspect->index, get_rel_name(suspect->index), suspect->table);
+	object.ran_on_origin = true;
+	mtm_failure_report(&object, error->sqlerrcode, error->message);
+	if (suspect->struck_out)
+		mtm_failure_suspend(&object, 0);
+}
+
+/* Has an applier marked the index invalid?  Other nodes may then still rely on it, unlike on one that is being built or dropped. */
+bool
+mtm_index_is_given_up(Relation index)
+{
+	const MtmShielded object = {.kind = MTM_SHIELDED_INDEX,.oid = RelationGetRelid(index)};
+	Form_pg_index form = index->rd_index;
+	Failure    *failure;
+	bool		given_up;
+
+	if (form->indisvalid || index->rd_rel->relkind != RELKIND_INDEX)
+		return false;
+	/* these are never invalid otherwise, which holds even if the list was lost */
+	if (form->indisprimary || form->indisreplident || form->indisexclusion)
+		return true;
+	LWLockAcquire(shared->lock, LW_SHARED);
+	failure = find(&object);
+	given_up = failure != NULL && failure->object.ran_on_origin;
+	LWLockRelease(shared->lock);
+	return given_up;
+}
+
 char *
 mtm_index_failure(Oid index)
 {
@@ -383,6 +422,24 @@ mtm_index_failure(Oid index)
 }
 
 /* ---- for the administrator ---- */
+
+/* Finds the index in the list that has n others before it, in any database */
+bool
+mtm_failed_index(int n, MtmShielded *index, Oid *database)
+{
+	MtmDatabaseId id = MTM_DB_HOME;
+
+	LWLockAcquire(shared->lock, LW_SHARED);
+	for (int i = 0; i < shared->list.n && n >= 0; i++)
+	{
+		*index = shared->list.item[i].object;
+		id = shared->list.item[i].database;
+		n -= index->kind == MTM_SHIELDED_INDEX;
+	}
+	LWLockRelease(shared->lock);
+	*database = mtm_db_oid(id);
+	return n < 0;
+}
 
 static FailureList *
 copy_list(void)

@@ -66,15 +66,21 @@ static volatile sig_atomic_t timed = false;
 static volatile sig_atomic_t pulses = 0;
 static volatile sig_atomic_t max_pulses = 0;
 
+/* G4: interrupts code that has exceeded its time.  Safe in a signal handler. */
+void
+mtm_shield_cancel(int overdue_pulses)
+{
+	QueryCancelPending = true;
+	if (overdue_pulses > GRACE_PULSES)
+		ProcDiePending = true;
+	InterruptPending = true;
+}
+
 static void
 cancel_if_overdue(void)
 {
-	if (!timed || pulses <= max_pulses)
-		return;
-	QueryCancelPending = true;
-	if (pulses > max_pulses + GRACE_PULSES)
-		ProcDiePending = true;
-	InterruptPending = true;
+	if (timed && pulses > max_pulses)
+		mtm_shield_cancel(pulses - max_pulses);
 }
 
 static void
@@ -87,6 +93,8 @@ count_pulse(void)
 		if (max_pulses - pulses < trigger_timeout - 1)
 			pg_atomic_fetch_add_u32(delay_seconds, 1);
 	}
+	else if (mtm_failing_index_pulse(trigger_timeout))
+		pg_atomic_fetch_add_u32(delay_seconds, 1);
 	cancel_if_overdue();
 }
 
@@ -321,8 +329,10 @@ mtm_shield_begin_entry(void)
 void
 mtm_shield_subtransaction(SubXactEvent event)
 {
-	if (event == SUBXACT_EVENT_ABORT_SUB)
-		cancel_if_overdue();
+	if (event != SUBXACT_EVENT_ABORT_SUB)
+		return;
+	cancel_if_overdue();
+	mtm_failing_index_subtransaction_aborts();
 }
 
 /* After a commit only the retries matter, and the objects may be dropped later */
@@ -374,6 +384,7 @@ mtm_shield_begin_process(void)
 
 	usages = hash_create("multimaster shielded objects", 16, &ctl, HASH_ELEM | HASH_BLOBS);
 	mtm_search_path_begin_process();
+	mtm_failing_index_begin_process();
 	mtm_pulse_call(count_pulse);
 	before_shmem_exit(note_exit, 0);
 }
@@ -389,8 +400,8 @@ void
 mtm_shield_init(void)
 {
 	DefineCustomIntVariable("multimaster.trigger_timeout",
-							"Sets how long a trigger may delay a transaction from another node.",
-							"The trigger is then canceled and suspended, and the rows are stored.  0 disables the limit.",
+							"Sets how long a trigger or an index function may delay a transaction from another node.",
+							"It is then canceled and suspended, and the rows are stored.  0 disables the limit.",
 							&trigger_timeout,
 							10, 0, 24 * 3600, PGC_SIGHUP, GUC_UNIT_S, NULL, NULL, NULL);
 	mtm_shared_area_add("multimaster trigger delay", sizeof(*delay_seconds), 0, init_memory);

@@ -31,7 +31,7 @@ typedef struct MtmShielded
 	NameData	name;
 	NameData	nspname;		/* of its table; empty if there is none */
 	NameData	relname;
-	bool		ran_on_origin;
+	bool		ran_on_origin;	/* in the report of an index: it was valid, and has been given up */
 } MtmShielded;
 
 /* ---- shield.c ---- */
@@ -111,11 +111,24 @@ extern void mtm_owner_query_analyzed(Query *query);
 
 /* ---- failing_index.c ---- */
 
-/* An error between these two calls is attributed to the index */
-extern void mtm_failing_index_enter(Relation index, bool runs_user_code);
+/* A valid index that an applier is working on */
+typedef struct MtmFailingIndex
+{
+	Oid			index;			/* InvalidOid if there is none */
+	Oid			table;
+	struct wire_txid txid;
+	int			raised;			/* the SQLSTATE of the last message, if user-defined code has raised it; else 0 */
+	bool		struck_out;		/* it was refused because its code hangs or keeps failing */
+} MtmFailingIndex;
+
+extern bool mtm_invalidate_failing_indexes;
+
+/* Between these two calls, errors are attributed to the index, and user-defined code has a time limit */
+extern void mtm_failing_index_enter(Relation index);
 extern void mtm_failing_index_leave(void);
-/* Call after the abort, when retries have not helped.  Returns true if the obstacle is gone. */
-extern bool mtm_failing_index_give_up(const ErrorData *error);
+extern void mtm_failing_index_is_blocked(void);
+extern void mtm_failing_index_note_failure(const ErrorData *error);
+extern MtmFailingIndex mtm_failing_index_take(void);
 
 /* ---- failures.c ---- */
 
@@ -125,5 +138,8 @@ extern void mtm_failures_publish(void);
 extern void mtm_failure_report_index(Oid index, const ErrorData *error);
 /* Returns the error for which this invalid index lacks a row, or NULL */
 extern char *mtm_index_failure(Oid index);
+extern void mtm_failure_give_up_index(const MtmFailingIndex *suspect, const ErrorData *error);
+extern bool mtm_index_is_given_up(Relation index);
+extern bool mtm_failed_index(int n, MtmShielded *index, Oid *database);
 
 #endif							/* MTM_SHIELD_H */

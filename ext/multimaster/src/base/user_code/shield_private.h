@@ -10,9 +10,12 @@
 
 #include "shield.h"
 
+/* shield.c */
+extern void mtm_shield_cancel(int overdue_pulses);
+
 /* failures.c */
 extern void mtm_failures_init(void);
-/* For an object that has just been reported */
+/* For an object that has just been reported.  An index stays suspended until it is rebuilt, or the server restarts. */
 extern void mtm_failure_suspend(const MtmShielded *object, uint64 ms);
 /* Returns true, and counts a skipped call, if the object is suspended */
 extern bool mtm_failure_skips(const MtmShielded *object);
@@ -28,7 +31,10 @@ extern void mtm_suspects_transaction(XactEvent event);
 /* ---- failing_index.c ---- */
 
 extern void mtm_failing_index_init(void);
+extern void mtm_failing_index_begin_process(void);
+extern bool mtm_failing_index_pulse(int timeout);
 extern void mtm_failing_index_transaction(XactEvent event);
+extern void mtm_failing_index_subtransaction_aborts(void);
 
 /* ---- search_path.c ---- */
 

@@ -185,6 +185,7 @@ typedef struct MtmRelation
 	int			n_unique;
 	MtmUniqueKey *unique;
 	bool		has_checked_late;	/* some unique key is */
+	Oid			unenforced;		/* a unique or exclusion index that this node has given up, if any */
 	int			identity;		/* position in unique[], -1: whole row */
 	Oid			identity_index;
 	uint64		row_seed;		/* for the whole row as a key */

@@ -30,6 +30,7 @@
 #include "commands/trigger.h"
 #include "access/stratnum.h"
 #include "common/hashfn.h"
+#include "nodes/makefuncs.h"
 #include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "utils/fmgroids.h"
@@ -41,6 +42,7 @@
 
 #include "base/compat/index.h"
 #include "base/compat/relation.h"
+#include "base/user_code/shield.h"
 #include "capture.h"
 #include "key_seed.h"
 
@@ -98,13 +100,38 @@ is_same_on_all_nodes(Relation rel, Oid index_oid)
 	return same;
 }
 
+/* For a table without a valid replica identity.  An index that this node has given up still identifies rows on the others. */
+static Oid
+declared_key(Relation rel)
+{
+	List	   *indexes = rel->rd_rel->relkind == RELKIND_RELATION ? RelationGetIndexList(rel) : NIL;
+	Oid			key = InvalidOid;
+	ListCell   *lc;
+
+	foreach(lc, indexes)
+	{
+		HeapTuple	tuple = SearchSysCache1(INDEXRELID, ObjectIdGetDatum(lfirst_oid(lc)));
+		Form_pg_index form;
+
+		if (!HeapTupleIsValid(tuple))
+			continue;
+		form = (Form_pg_index) GETSTRUCT(tuple);
+		if (!form->indisvalid && form->indimmediate &&
+			((form->indisreplident && rel->rd_rel->relreplident == REPLICA_IDENTITY_INDEX) || (form->indisprimary && !OidIsValid(key))))
+			key = form->indexrelid;
+		ReleaseSysCache(tuple);
+	}
+	list_free(indexes);
+	return OidIsValid(key) ? key : mtm_primary_key_index(rel);
+}
+
 Oid
 mtm_key_index(Relation rel)
 {
 	Oid			index = RelationGetReplicaIndex(rel);
 
 	if (!OidIsValid(index))
-		index = mtm_primary_key_index(rel);
+		index = declared_key(rel);
 	if (!OidIsValid(index))
 		return mtm_substitute_key(rel);
 	return is_same_on_all_nodes(rel, index) ? index : InvalidOid;
@@ -296,6 +323,7 @@ static void
 build_unique(MtmRelation *rel, MtmUniqueKey *key, Relation index)
 {
 	Form_pg_index form = index->rd_index;
+	const bool	given_up = mtm_index_is_given_up(index);
 	ListCell   *cell;
 
 	key->index = RelationGetRelid(index);
@@ -306,10 +334,21 @@ build_unique(MtmRelation *rel, MtmUniqueKey *key, Relation index)
 	key->n_columns = IndexRelationGetNumberOfKeyAttributes(index);
 	key->attnum = palloc0(sizeof(AttrNumber) * key->n_columns);
 	key->hash = palloc0(sizeof(MtmColumnHash) * key->n_columns);
-	key->expressions = copyObject(RelationGetIndexExpressions(index));
-	key->predicate = copyObject(RelationGetIndexPredicate(index));
+	/* planning would run user-defined code outside of the shield, and an applier hashes no expressions */
+	if (mtm_am_applier)
+	{
+		key->expressions = (List *) mtm_index_stored_tree(index, Anum_pg_index_indexprs);
+		key->predicate = make_ands_implicit((Expr *) mtm_index_stored_tree(index, Anum_pg_index_indpred));
+	}
+	else
+	{
+		key->expressions = copyObject(RelationGetIndexExpressions(index));
+		key->predicate = copyObject(RelationGetIndexPredicate(index));
+	}
+	if (given_up)
+		rel->unenforced = key->index;
 	key->hashable = !key->exclusion && index->rd_rel->relam == BTREE_AM_OID;
-	key->fk_target = form->indisunique && form->indimmediate && form->indisvalid &&
+	key->fk_target = form->indisunique && form->indimmediate && (form->indisvalid || given_up) &&
 		!key->exclusion && key->expressions == NIL && key->predicate == NIL;
 
 	cell = list_head(key->expressions);
@@ -356,7 +395,7 @@ build_temporal(MtmRelation *rel, MtmUniqueKey *key, const MtmUniqueKey *exclusio
 
 	*key = *exclusion;
 	key->exclusion = false;
-	key->fk_target = index->rd_index->indimmediate && index->rd_index->indisvalid;
+	key->fk_target = index->rd_index->indimmediate;
 	key->provisional = !mtm_objects_stay_since(TEMPORAL_KEYS_SINCE);
 	awaits_update |= key->provisional;
 	key->hash = memcpy(palloc(sizeof(MtmColumnHash) * key->n_columns), exclusion->hash, sizeof(MtmColumnHash) * key->n_columns);

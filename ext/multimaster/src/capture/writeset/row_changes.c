@@ -19,6 +19,7 @@
 #include "catalog/namespace.h"
 #include "executor/tuptable.h"
 #include "utils/guc.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/snapmgr.h"
 
@@ -37,6 +38,19 @@ refuse_to_merge(const MtmRelation *rel)
 			 errmsg("cannot replicate changes of table \"%s\" in an asynchronous cluster", rel->relname),
 			 errdetail("It has %s.", rel->cannot_merge),
 			 errhint("Change the table, or exclude it from replication with mtm.make_table_local().")));
+}
+
+/* A row that violates a constraint unnoticed would stop the nodes that still enforce it */
+static void
+require_constraints(const MtmRelation *rel)
+{
+	if (OidIsValid(rel->unenforced))
+		ereport(ERROR,
+				(errcode(ERRCODE_READ_ONLY_SQL_TRANSACTION),
+				 errmsg("cannot insert or update rows of table \"%s\" on node %d, where index \"%s\" is invalid",
+						rel->relname, mtm_my_id(), get_rel_name(rel->unenforced)),
+				 errdetail("The index could not take a row from another node, so it cannot enforce its constraint."),
+				 errhint("Use another node, or remove the cause that mtm.apply_failures() shows and run REINDEX INDEX on this node.")));
 }
 
 /*
@@ -103,8 +117,10 @@ mtm_capture_before_insert(Relation relation)
 {
 	MtmRelation *rel = mtm_capture_before_write(relation);
 
-	if (rel != NULL)
-		mtm_on_insert();
+	if (rel == NULL)
+		return NULL;
+	require_constraints(rel);
+	mtm_on_insert();
 	return rel;
 }
 
@@ -370,6 +386,7 @@ mtm_capture_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleT
 	bool		checksum = wants_checksum(rel);
 	bool		keys_touched;
 
+	require_constraints(rel);
 	initStringInfo(&change);
 	mtm_writeset_declare(rel);
 	if (mtm_shared->eventual)

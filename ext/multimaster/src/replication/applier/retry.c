@@ -109,8 +109,9 @@ classify(const ErrorData *error)
 		case ERRCODE_QUERY_CANCELED:
 			return FAILURE_PASSING;
 		case ERRCODE_INTERNAL_ERROR:
-			/* "tuple concurrently updated": catalogs are changed without row locks */
-			return error->message != NULL && strstr(error->message, "concurrently") != NULL ?
+			/* catalogs are changed without row locks, and PostgreSQL has no SQLSTATE for losing that race */
+			return error->message_id != NULL &&
+				(strcmp(error->message_id, "tuple concurrently updated") == 0 || strcmp(error->message_id, "tuple concurrently deleted") == 0) ?
 				FAILURE_PASSING : FAILURE_OTHER;
 		case ERRCODE_IO_ERROR:
 			return FAILURE_RESOURCE;

@@ -35,6 +35,7 @@
 
 #include "base/compat/executor.h"
 #include "base/compat/index.h"
+#include "base/user_code/shield.h"
 #include "merge_private.h"
 
 /* Text by its bytes: nodes may have other versions of a locale */
@@ -229,6 +230,17 @@ mtm_unique_is_enforced(Relation index)
 	return index->rd_index->indisunique && index->rd_index->indisvalid && index->rd_index->indimmediate;
 }
 
+static bool
+is_unique_in(Relation index, MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, ItemPointer other)
+{
+	bool		unique;
+
+	mtm_failing_index_enter(index);
+	unique = mtm_is_unique(table->relinfo, slot, table->estate, RelationGetRelid(index), old ? &old->tts_tid : NULL, other);
+	mtm_failing_index_leave();
+	return unique;
+}
+
 static int
 compare_index_names(const ListCell *a, const ListCell *b)
 {
@@ -258,8 +270,7 @@ mtm_unique_settle(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, co
 	{
 		ItemPointerData other;
 
-		while (result == MTM_UNIQUE_FREE &&
-			   !mtm_is_unique(relinfo, slot, table->estate, RelationGetRelid((Relation) lfirst(lc)), old ? &old->tts_tid : NULL, &other))
+		while (result == MTM_UNIQUE_FREE && !is_unique_in(lfirst(lc), table, slot, old, &other))
 			result = OidIsValid(identity) ? choose(table, slot, old, &other, entry) : choose_without_key(table, slot, &other, entry);
 	}
 	list_free(indexes);
@@ -300,8 +311,11 @@ mtm_unique_find(ResultRelInfo *relinfo, int position, EState *estate, TupleTable
 	Relation	index = relinfo->ri_IndexRelationDescs[position];
 	IndexInfo  *info = relinfo->ri_IndexRelationInfo[position];
 	ScanKeyData keys[INDEX_MAX_KEYS];
-	bool		exists = make_scan_keys(index, info, estate, slot, keys);
+	bool		exists;
 
+	mtm_failing_index_enter(index);
+	exists = make_scan_keys(index, info, estate, slot, keys);
+	mtm_failing_index_leave();
 	while (exists)
 	{
 		TupleTableSlot *other = table_slot_create(rel, NULL);

@@ -60,6 +60,7 @@
 #include "base/compat/proc.h"
 #include "locks/manager/lock.h"
 #include "base/node/node.h"
+#include "base/user_code/shield.h"
 #include "consensus/commit_order/turn.h"
 #include "replay.h"
 
@@ -251,6 +252,7 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 		return;
 	if (lxid == InvalidLocalTransactionId)
 	{
+		mtm_failing_index_is_blocked();
 		report_blocker(proc->pid, "a lock that is held by a session, not a transaction",
 					   waited_ms, now);
 		return;
@@ -314,18 +316,17 @@ clear_transaction(PGPROC *proc, LocalTransactionId lxid, const LOCKTAG *weak_loc
 	}
 }
 
-void
-mtm_clear_xid(TransactionId xid)
+/* Aborts the transactions that would block a request for this lock in SHARE mode */
+static void
+clear_holders(const LOCKTAG *tag)
 {
-	LOCKTAG		tag;
 	VirtualTransactionId *holders;
 	int			n;
 	int			i;
 
 	if (is_patient())
 		return;
-	SET_LOCKTAG_TRANSACTION(tag, xid);
-	holders = GetLockConflicts(&tag, ShareLock, &n);
+	holders = GetLockConflicts(tag, ShareLock, &n);
 	for (i = 0; i < n; i++)
 	{
 		PGPROC	   *proc;
@@ -333,10 +334,30 @@ mtm_clear_xid(TransactionId xid)
 		if (VirtualTransactionIdIsRecoveredPreparedXact(holders[i]))
 			continue;			/* the lock wait reports it */
 		proc = mtm_vxid_proc(holders[i]);
-		if (proc != NULL)
+		if (proc != NULL && (tag->locktag_type != LOCKTAG_RELATION || !mtm_locker_is_proxy(mtm_procno(proc))))
 			clear_transaction(proc, holders[i].localTransactionId, NULL, false, 0);
 	}
 	pfree(holders);
+}
+
+void
+mtm_clear_xid(TransactionId xid)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_TRANSACTION(tag, xid);
+	clear_holders(&tag);
+}
+
+void
+mtm_clear_writers(Oid relid, int origin)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relid);
+	mtm_apply_position = (MtmApplyPosition) {.index = mtm_turn_applied() + 1,.txid.origin = origin,.relid = relid};
+	clear_holders(&tag);
+	mtm_apply_position = (MtmApplyPosition) {0};
 }
 
 void
@@ -387,6 +408,7 @@ clear_instance(const LockInstanceData *lock, LOCKMASK modes, long waited_ms, Tim
 
 	if (lock->pid == 0)
 	{
+		mtm_failing_index_is_blocked();
 		report_blocker(0, "a prepared transaction", waited_ms, now);
 		return;
 	}

@@ -58,8 +58,9 @@ static void enter(const Environment *environment, MtmOwnerSwitch *save);
 
 /* ---- planning ---- */
 
-static bool
-has_expressions(Relation index)
+/* Expressions or a predicate */
+bool
+mtm_index_has_expressions(Relation index)
 {
 	return !heap_attisnull(index->rd_indextuple, Anum_pg_index_indexprs, NULL) ||
 		!heap_attisnull(index->rd_indextuple, Anum_pg_index_indpred, NULL);
@@ -98,7 +99,7 @@ mtm_expressions_open_index(Oid oid)
 	HASHCTL		ctl = {.keysize = sizeof(Oid),.entrysize = sizeof(Oid)};
 	bool		found;
 
-	if (!has_expressions(index))
+	if (!mtm_index_has_expressions(index))
 		return index;
 	if (planned == NULL)
 		planned = hash_create("multimaster planned indexes", 16, &ctl, HASH_ELEM | HASH_BLOBS);
@@ -141,11 +142,11 @@ mtm_expressions_index_info(Relation rel, Relation index)
 	Environment environment = {.rel = rel,.index = index,.role = GetUserId()};
 	IndexInfo  *info;
 
-	if (!has_expressions(index))
+	if (!mtm_index_has_expressions(index))
 		return BuildIndexInfo(index);
+	mtm_failing_index_enter(index);
 	if (mtm_tables_have_failed())
 	{
-		mtm_failing_index_enter(index, mtm_index_runs_user_code(index));
 		environment.default_path = mtm_attempt(plan, &environment) != NULL;
 		if (environment.default_path)
 			(void) mtm_attempt(plan, &environment);
@@ -236,6 +237,7 @@ evaluate(void *arg)
 	MemoryContext old = MemoryContextSwitchTo(estate->es_query_cxt);
 	MtmOwnerSwitch save;
 
+	mtm_failing_index_enter(index);
 	enter(environment, &save);
 	context->ecxt_scantuple = environment->row;
 	info.ii_ExpressionsState = NIL;
@@ -305,17 +307,15 @@ mtm_expressions_insert(MtmTable *table, TupleTableSlot *row, bool update, bool o
 		Relation	index = one.ri_IndexRelationDescs[i];
 		IndexInfo  *info = one.ri_IndexRelationInfo[i];
 		MtmOwnerSwitch save = {.switched = false};
-		bool		runs_user_code;
 
 		if (!info->ii_ReadyForInserts)
 			continue;
 		one.ri_NumIndices = 1;
 		one.ri_IndexRelationDescs = &index;
 		one.ri_IndexRelationInfo = &info;
-		runs_user_code = mtm_index_runs_user_code(index);
-		mtm_failing_index_enter(index, runs_user_code);
-		if (has_expressions(index) && (update || runs_user_code))
+		if (mtm_tables_have_failed() && mtm_index_has_expressions(index) && (update || mtm_index_runs_user_code(index)))
 			choose_environment(table, index, info, row, &save);
+		mtm_failing_index_enter(index);
 		recheck = list_concat(recheck, mtm_insert_index_tuples(&one, row, table->estate, update, table->not_enforced != NIL,
 															   table->not_enforced, only_summarizing));
 		mtm_table_leave(&save);

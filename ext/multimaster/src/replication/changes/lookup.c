@@ -11,7 +11,8 @@
  * uses a dirty snapshot, which can miss a row that is being updated while the
  * index is read (one version is passed before, the other after it came).  An
  * MVCC snapshot cannot, and rows.c R1 says why it shows the row.  Rows that follow
- * each other in the table need no index (neighbour.c).
+ * each other in the table need no index (neighbour.c).  If the index has been given up
+ * (invalid_index.c), a row that it does not lead to is searched like a whole row, by its key columns.
  *
  * Without: the whole old row travelled.  Rows that are the same as it are
  * preferred to those that are merely equal (numeric 1.0 and 1.00), so that all
@@ -55,6 +56,7 @@
 #include "utils/typcache.h"
 
 #include "base/compat/index.h"
+#include "base/user_code/shield.h"
 #include "neighbour.h"
 #include "replay.h"
 
@@ -282,6 +284,10 @@ find_by_key(MtmTable *table)
 	ItemPointer tid;
 	bool		found = false;
 
+	/* its operator class may be why it was given up */
+	if (!table->index->rd_index->indisvalid && mtm_index_runs_user_code(table->index))
+		return false;
+	mtm_failing_index_enter(table->index);
 	while (!found && (tid = index_getnext_tid(table->scan, ForwardScanDirection)) != NULL)
 	{
 		const int64 wal_records = pgWalUsage.wal_records;
@@ -292,6 +298,7 @@ find_by_key(MtmTable *table)
 		found = index_fetch_heap(table->scan, table->old_slot) && (!table->scan->xs_recheck || has_scan_key(table));
 		table->prunes = pgWalUsage.wal_records != wal_records && pgBufferUsage.shared_blks_read == blocks_read;
 	}
+	mtm_failing_index_leave();
 	return found;
 }
 
@@ -328,7 +335,7 @@ prepare_whole_row(WholeRow *row, MtmTable *table, MtmTableLink *link, const MtmC
 	{
 		const MtmChangeValue *value;
 
-		if (link->source[i] < 0)
+		if (link->source[i] < 0 || (!change->rel->whole_row && !change->rel->key[link->source[i]]))
 			continue;
 		value = &values[link->source[i]];
 		if (value->kind == MTM_VALUE_ABSENT || value->kind == MTM_VALUE_UNCHANGED)
@@ -477,6 +484,12 @@ visit_row(void *arg, TupleTableSlot *slot)
 	return row->best == BEST_ROW;
 }
 
+static bool
+has_valid_index(const MtmTable *table)
+{
+	return table->index != NULL && table->index->rd_index->indisvalid;
+}
+
 static uint64
 index_cost_limit(Relation rel)
 {
@@ -563,8 +576,11 @@ search_unique_indexes(MtmTable *table, WholeRow *row)
 	GetPerTupleExprContext(table->estate)->ecxt_scantuple = ExecStoreVirtualTuple(wanted);
 	for (int i = 0; i < relinfo->ri_NumIndices && row->best != BEST_ROW; i++)
 	{
-		if (is_unique_btree(relinfo->ri_IndexRelationDescs[i]) && relinfo->ri_IndexRelationInfo[i]->ii_ReadyForInserts)
-			search_unique_index(table, relinfo->ri_IndexRelationDescs[i], relinfo->ri_IndexRelationInfo[i], row);
+		if (!is_unique_btree(relinfo->ri_IndexRelationDescs[i]) || !relinfo->ri_IndexRelationInfo[i]->ii_ReadyForInserts)
+			continue;
+		mtm_failing_index_enter(relinfo->ri_IndexRelationDescs[i]);
+		search_unique_index(table, relinfo->ri_IndexRelationDescs[i], relinfo->ri_IndexRelationInfo[i], row);
+		mtm_failing_index_leave();
 	}
 	ExecDropSingleTupleTableSlot(wanted);
 	MemoryContextSwitchTo(old);
@@ -591,7 +607,7 @@ search_exhaustively(MtmTable *table, MtmTableLink *link, const MtmChange *change
 {
 	TupleTableSlot *slot = table->old_slot;
 
-	if (table->scan != NULL)
+	if (has_valid_index(table))
 	{
 		position_scan(table, link, change);
 		while (index_getnext_slot(table->scan, ForwardScanDirection, slot) && !visit_row(row, slot))
@@ -624,7 +640,7 @@ find_whole_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, Lis
 	/* A repair avoids indexes, which may be what is damaged.  It is applied alone, so its hash is complete. */
 	if (all != NULL)
 		search_hash(table, &row);
-	else if (!search_unique_indexes(table, &row) && (table->scan == NULL || !search_index(table, link, change, &row)))
+	else if (!search_unique_indexes(table, &row) && (!has_valid_index(table) || !search_index(table, link, change, &row)))
 	{
 		/* each of many short runs would scan the table */
 		mtm_replay_require_order("the table has no selective index");
@@ -676,7 +692,7 @@ clear_row(HeapTuple tuple, const MtmChange *change)
 bool
 mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 {
-	bool		found;
+	bool		found = false;
 
 	begin_lookup(table, change);
 	if (table->index_exact)
@@ -690,7 +706,7 @@ mtm_lookup(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 		if (found)
 			mtm_neighbour_note(&table->run, &table->old_slot->tts_tid);
 	}
-	else
+	if (!found && !(table->index_exact && has_valid_index(table)))
 		found = find_whole_row(table, link, change, NULL);
 	if (found)
 	{
@@ -709,7 +725,7 @@ mtm_lookup_all(MtmTable *table, MtmTableLink *link, const MtmChange *change)
 	List	   *all = NIL;
 
 	begin_lookup(table, change);
-	if (table->index_exact)
+	if (table->index_exact && has_valid_index(table))
 	{
 		position_scan(table, link, change);
 		while (find_by_key(table))

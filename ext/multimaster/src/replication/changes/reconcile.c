@@ -25,6 +25,7 @@
 #include "utils/snapmgr.h"
 
 #include "base/compat/index.h"
+#include "base/user_code/shield.h"
 #include "reconcile.h"
 #include "replay.h"
 
@@ -174,11 +175,16 @@ mtm_reconcile_index(Relation rel, Relation index, TupleTableSlot *row, ItemPoint
 {
 	EState	   *estate = CreateExecutorState();
 	MemoryContext old = MemoryContextSwitchTo(estate->es_query_cxt);
-	IndexInfo  *info = BuildIndexInfo(index);
+	IndexInfo  *info;
 	bool		repair = change != NULL && change->kind == MTM_CHANGE_REPAIR;
 	ScanKeyData keys[INDEX_MAX_KEYS];
+	bool		may_conflict;
 
-	if (conflict_keys(index, info, row, estate, keys))
+	mtm_failing_index_enter(index);
+	info = BuildIndexInfo(index);
+	may_conflict = conflict_keys(index, info, row, estate, keys);
+	mtm_failing_index_leave();
+	if (may_conflict)
 	{
 		TupleTableSlot *other = table_slot_create(rel, NULL);
 		IndexScanDesc scan = mtm_index_beginscan(rel, index, GetActiveSnapshot(), info->ii_NumIndexKeyAttrs);

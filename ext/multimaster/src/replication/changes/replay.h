@@ -84,6 +84,8 @@ extern void mtm_clear_init(void);
 /* Applier: abort the holder of this transaction id, if it is a local
  * transaction that is not in commit.  Does not wait. */
 extern void mtm_clear_xid(TransactionId xid);
+/* Applier: the same for all that have written to this table, on behalf of a transaction of that node */
+extern void mtm_clear_writers(Oid relid, int origin);
 /* Aborts the current transaction of that process, on behalf of DDL on this node */
 extern void mtm_clear_process(int pid);
 /* Applier: abort the processes that a deadlock report names */

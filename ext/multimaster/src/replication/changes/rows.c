@@ -333,7 +333,8 @@ insert_index_tuples(MtmTable *table, TupleTableSlot *slot, bool update, bool onl
 	if (table->relinfo->ri_NumIndices == 0)
 		return NIL;
 	mtm_value_fit_indexes(table->relinfo, slot, mtm_change_context);
-	if (mtm_tables_have_failed())
+	/* the origin announces the writer if the table has expressions or user-defined types */
+	if (mtm_tables_have_failed() || OidIsValid(mtm_tables_writer()))
 		recheck = mtm_expressions_insert(table, slot, update, only_summarizing);
 	else
 		recheck = mtm_insert_index_tuples(table->relinfo, slot, table->estate, update, lenient,
@@ -772,8 +773,7 @@ run_recheck(const Recheck *r)
 
 		if (mtm_replay_mode.force)
 			mtm_reconcile_index(rel, index, slot, &tid, NULL);
-		if (mtm_tables_have_failed())
-			mtm_failing_index_enter(index, mtm_index_runs_user_code(index));
+		mtm_failing_index_enter(index);
 		GetPerTupleExprContext(estate)->ecxt_scantuple = slot;
 		FormIndexDatum(info, slot, estate, values, isnull);
 		if (info->ii_ExclusionOps == NULL)

@@ -160,6 +160,7 @@ mtm_tables_make_room(const MtmChangeRelation *rel)
 void
 mtm_tables_note_failure(const ErrorData *error)
 {
+	mtm_failing_index_note_failure(error);
 	if (error->sqlerrcode == ERRCODE_OUT_OF_MEMORY)
 		frugal = true;
 	else if (!mtm_error_is_transient(error->sqlerrcode))

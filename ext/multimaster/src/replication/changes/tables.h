@@ -111,6 +111,7 @@ extern int	mtm_prefetch_columns(Relation index);
 extern void mtm_prefetch_note_update(Relation rel, bool hot);
 
 /* invalid_index.c */
+extern bool mtm_failing_index_give_up(const ErrorData *error);
 extern void mtm_invalid_indexes_find(MtmTable *table);
 extern void mtm_invalid_indexes_insert(MtmTable *table, TupleTableSlot *row, bool only_summarizing);
 
@@ -135,13 +136,14 @@ extern void mtm_table_open_indexes(MtmTable *table);
 extern bool mtm_tables_have_failed(void);
 
 /* expressions.c */
+extern bool mtm_index_has_expressions(Relation index);
 extern void mtm_expressions_open_indexes(MtmTable *table);
 extern Relation mtm_expressions_open_index(Oid oid);
 extern IndexInfo *mtm_expressions_index_info(Relation rel, Relation index);
 extern void mtm_expressions_prepare(MtmTable *table);
 /* Discards what was planned for another role or path; InvalidOid discards all.  May close the tables. */
 extern void mtm_expressions_switch(Oid role, const char *search_path);
-/* mtm_insert_index_tuples() for the retry after a failure */
+/* mtm_insert_index_tuples() for one index at a time, so that a failure can be attributed */
 extern List *mtm_expressions_insert(MtmTable *table, TupleTableSlot *row, bool update, bool only_summarizing);
 
 /* Find the row that the change names into table->old_slot (lookup.c) */

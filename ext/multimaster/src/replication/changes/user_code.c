@@ -10,7 +10,8 @@
  * finds no rows.  What is of this node only is written.
  *
  * PostgreSQL itself calls event triggers, and the triggers of the statements with which a merge
- * repairs foreign keys.  The function manager's hook puts those calls behind the shield.
+ * repairs foreign keys.  The function manager's hook puts those calls behind the shield.  It also
+ * lets the time limit reach functions that an index calls while it has locked a page.
  *
  *-------------------------------------------------------------------------
  */
@@ -18,21 +19,27 @@
 
 #include "access/table.h"
 #include "catalog/namespace.h"
+#include "catalog/pg_amproc.h"
 #include "catalog/pg_event_trigger.h"
+#include "catalog/pg_language.h"
+#include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "commands/event_trigger.h"
 #include "commands/extension.h"
+#include "miscadmin.h"
 #include "parser/parsetree.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/syscache.h"
 
 #include "capture/writeset/capture.h"
 #include "base/compat/patch.h"
 #include "commands/ddl/ddl.h"
 #include "base/user_code/shield.h"
+#include "base/util/dependencies.h"
 #include "replay.h"
 #include "write_guard.h"
 
@@ -138,26 +145,81 @@ shielded_handler(PG_FUNCTION_ARGS)
 	return PointerGetDatum(row);
 }
 
+static bool
+needs_shield(Oid function)
+{
+	const Oid	type = mtm_shielded == NULL ? get_func_rettype(function) : InvalidOid;
+
+	return type == TRIGGEROID || type == EVENT_TRIGGEROID;
+}
+
+/* ---- functions that an index calls ---- */
+
+/* Is it the comparison of an operator class or the subtype_diff of a range type, and not written in C? */
+static bool
+is_index_support(Oid function)
+{
+	bool		found = false;
+	Oid			type;
+	Oid			language;
+	ListCell   *lc;
+
+	if (function < FirstNormalObjectId)
+		return false;
+	type = get_func_rettype(function);
+	language = GetSysCacheOid1(PROCOID, Anum_pg_proc_prolang, ObjectIdGetDatum(function));
+	if ((type != INT4OID && type != FLOAT8OID) || language == ClanguageId || language == INTERNALlanguageId || get_func_nargs(function) != 2)
+		return false;
+	foreach(lc, mtm_dependencies(ProcedureRelationId, function, true, NULL))
+	{
+		const Oid	catalog = ((Form_pg_depend) lfirst(lc))->classid;
+
+		found |= catalog == TypeRelationId || catalog == AccessMethodProcedureRelationId;
+	}
+	return found;
+}
+
+/* A page lock holds off interrupts.  Serving one is safe wherever the function could raise an error itself. */
+static Datum
+interruptible_handler(PG_FUNCTION_ARGS)
+{
+	const uint32 held = InterruptHoldoffCount;
+	Datum		result;
+
+	Assert(CritSectionCount == 0);
+	fcinfo->flinfo->fn_addr = intercepted;
+	/* an error resets it anyway */
+	InterruptHoldoffCount = 0;
+	result = FunctionCallInvoke(fcinfo);
+	InterruptHoldoffCount = held;
+	return result;
+}
+
+/* ---- the function manager's hook ---- */
+
 bool
 mtm_user_code_needs_function(Oid function)
 {
-	Oid			type;
-
-	if (!mtm_shield_is_available() || mtm_shielded != NULL)
-		return false;
-	type = get_func_rettype(function);
-	return type == TRIGGEROID || type == EVENT_TRIGGEROID;
+	return mtm_shield_is_available() && (needs_shield(function) || is_index_support(function));
 }
 
 /* The hook cannot catch an error itself, but it can choose the handler that is called next. */
 void
 mtm_user_code_function(FmgrHookEventType event, FmgrInfo *function)
 {
-	if (event != FHET_START || !mtm_user_code_needs_function(function->fn_oid))
+	PGFunction	handler;
+
+	if (event != FHET_START || !mtm_shield_is_available())
 		return;
-	Assert(function->fn_addr != shielded_handler);
+	if (needs_shield(function->fn_oid))
+		handler = shielded_handler;
+	else if (InterruptHoldoffCount > 0 && function->fn_oid >= FirstNormalObjectId && function->fn_nargs == 2)
+		handler = interruptible_handler;
+	else
+		return;
+	Assert(function->fn_addr != handler);
 	intercepted = function->fn_addr;
-	function->fn_addr = shielded_handler;
+	function->fn_addr = handler;
 }
 
 /* ---- custom settings ---- */
