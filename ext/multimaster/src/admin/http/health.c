@@ -6,7 +6,7 @@
  * Decided at the moment of the question, from what shared memory says without
  * a lock: the node's state, its service, the writer's lease and whether the
  * consensus worker is alive.  How far the node lags comes from the snapshot,
- * hence is up to a tenth of a second old.
+ * hence is up to a tenth of a second old, and so is whether it has stalled.
  *
  * 200 take traffic; 404 draining: keep what you have, nothing new; 503 out.
  * A smart shutdown is that: clients finish, and nobody else gets in.
@@ -22,6 +22,8 @@
 #include "admin/functions/admin.h"
 #include "admin/setup_check/match.h"
 #include "base/node/node.h"
+#include "consensus/commit_order/read_lease.h"
+#include "consensus/commit_order/turn.h"
 #include "http_private.h"
 
 #define LIVENESS_MS			30000
@@ -32,6 +34,38 @@ typedef struct LagLimit
 	double		bytes;			/* -1: none */
 	double		ms;				/* -1: none */
 } LagLimit;
+
+/* Strong reads time out until this node has applied this entry */
+static uint64 stalled_upto = 0;
+
+/* Notices when the applier has stood still for longer than a strong read waits.  Mere lag does not count. */
+void
+mtm_http_health_tick(void)
+{
+	const MtmStall stall = mtm_stall();
+
+	if (mtm_http_snapshot.my_id == 0)
+		stalled_upto = 0;
+	else if (stall.since_ms != 0 && !stall.is_ddl && mtm_lease_clock_ms() >= stall.since_ms + mtm_read_timeout && mtm_has_strong_readers())
+		stalled_upto = mtm_http_snapshot.commit_index;
+}
+
+static HttpTraffic
+reads(const char **why)
+{
+	const HttpSnapshot *s = &mtm_http_snapshot;
+
+	if (s->applied >= stalled_upto)
+		return HTTP_TAKE;
+	*why = "strong reads time out because the applier has stalled";
+	for (const HttpMember *m = &s->member[1]; m <= &s->member[MTM_MAX_NODES]; m++)
+	{
+		if (m->id != 0 && m->id != s->my_id && !m->referee && m->connected && m->applied > s->applied)
+			return HTTP_REFUSE;
+	}
+	/* no node is any better, so a proxy would gain nothing by ending the sessions here */
+	return HTTP_KEEP;
+}
 
 static bool
 parse_lag(const char *text, LagLimit *limit)
@@ -64,6 +98,8 @@ is_stopping(const char **why)
 static HttpTraffic
 node_traffic(const char **why)
 {
+	HttpTraffic traffic;
+
 	if (RecoveryInProgress())
 	{
 		*why = "the server is a physical standby";
@@ -99,6 +135,8 @@ node_traffic(const char **why)
 			*why = "the node is not up to date yet";
 			return HTTP_REFUSE;
 	}
+	if (mtm_service() != MTM_SERVICE_OUT && (traffic = reads(why)) != HTTP_TAKE)
+		return traffic;
 	if (mtm_service() != MTM_SERVICE_OUT && is_stopping(why))
 		return HTTP_KEEP;
 	switch (mtm_service())
@@ -247,7 +285,7 @@ mtm_http_health(const char *path, const char *lag, const char *mode,
 	else if (strcmp(path, "/health") == 0)
 	{
 		why = "PostgreSQL runs";
-		*traffic = is_stopping(&why) ? HTTP_KEEP : HTTP_TAKE;
+		*traffic = is_stopping(&why) ? HTTP_KEEP : reads(&why);
 	}
 	else if (strcmp(path, "/liveness") == 0)
 	{

@@ -122,6 +122,9 @@ typedef enum HttpTraffic
 	HTTP_BAD = 400				/* the question makes no sense */
 } HttpTraffic;
 
+/* After each snapshot */
+extern void mtm_http_health_tick(void);
+
 /*
  * If path is one of the health paths, decides and writes a JSON body.  lag and
  * mode are the query's arguments, or NULL.

@@ -55,6 +55,7 @@ tick(void)
 	if (mtm_http_port != 0)
 	{
 		mtm_http_snapshot_take();
+		mtm_http_health_tick();
 		mtm_http_samples_note();
 		mtm_http_connections_sweep();
 		mtm_http_serve_forget();

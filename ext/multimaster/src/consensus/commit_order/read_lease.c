@@ -41,6 +41,7 @@ typedef struct ReadLease
 	pg_atomic_uint32 evictions;
 
 	pg_atomic_uint32 wanted_ms; /* the longest lease that a session has asked for in this period */
+	volatile bool has_readers;	/* a strong read has begun since the server started */
 
 	/* Indexes of the last transactions; maintained only while some node has a lease */
 	pg_atomic_uint64 last;
@@ -144,6 +145,8 @@ mtm_read_lease_begin(uint64 *index)
 {
 	uint64		until_ms;
 
+	if (unlikely(!shared->has_readers))
+		shared->has_readers = true;
 	if (read_lease == 0 || MyBackendType != B_BACKEND || !mtm_serves() || !mtm_objects_stay_since(MTM_READ_LEASE_SINCE))
 		return false;
 	if (pg_atomic_read_u32(&shared->wanted_ms) < (uint32) read_lease)
@@ -157,6 +160,13 @@ mtm_read_lease_begin(uint64 *index)
 	pg_read_barrier();
 	*index = pg_atomic_read_u64(&shared->known);
 	return seat_at_begin != 0 && mtm_lease_clock_ms() < until_ms;
+}
+
+/* For a process that cannot read the settings of databases and roles */
+bool
+mtm_has_strong_readers(void)
+{
+	return shared->has_readers;
 }
 
 bool
@@ -246,6 +256,7 @@ init_memory(void *memory)
 	ConditionVariableInit(&shared->stable_cv);
 	pg_atomic_init_u32(&shared->evictions, 0);
 	pg_atomic_init_u32(&shared->wanted_ms, 0);
+	shared->has_readers = false;
 	pg_atomic_init_u64(&shared->last, 0);
 	pg_atomic_init_u64(&shared->last_global, 0);
 	for (int i = 0; i < KEY_BUCKETS; i++)

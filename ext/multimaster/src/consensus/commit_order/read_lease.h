@@ -29,6 +29,7 @@ extern void mtm_read_lease_end(void);
 /* E2: returns false if there is no lease.  Otherwise apply *index, and then confirm it. */
 extern bool mtm_read_lease_begin(uint64 *index);
 extern bool mtm_read_lease_confirm(void);
+extern bool mtm_has_strong_readers(void);
 
 /* E7: has the transaction relied on a lease, and has this node been evicted since? */
 extern bool mtm_read_lease_is_used(void);
