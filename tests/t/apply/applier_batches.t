@@ -13,7 +13,7 @@ use Test::More;
 # Not in memory
 $ENV{MTM_TEST_DIR} = '/tmp';
 # Apply workers would take these backlogs away from the applier
-my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.apply_workers=0', 'shared_buffers=1MB', 'log_min_messages=debug1' ]);
+my $c = MtmCluster->new(nodes => 3, set => [ 'multimaster.apply_workers=0', 'multimaster.trigger_timeout=0', 'shared_buffers=1MB', 'log_min_messages=debug1' ]);
 
 $c->query(1, <<'SQL');
 CREATE TYPE colour AS ENUM ('red');

@@ -15,7 +15,7 @@ use Test::More;
 
 # No timer may end an operation that the test holds open
 my $c = MtmCluster->new(set => [ 'autovacuum=off', 'max_prepared_transactions=2', 'multimaster.heartbeat_recv_timeout=20s',
-	'multimaster.large_transaction_wait=10min', 'multimaster.ddl_fence_timeout=10min' ]);
+	'multimaster.large_transaction_wait=10min', 'multimaster.ddl_fence_timeout=10min', 'multimaster.trigger_timeout=0' ]);
 my %watcher = map { $_ => $c->session($_, setup => ['SET multimaster.read_consistency = local']) } $c->nodes;
 
 $c->query(1, <<'SQL');

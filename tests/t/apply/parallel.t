@@ -16,7 +16,7 @@ use Test::More;
 $ENV{PGOPTIONS} = '-c multimaster.read_lease=0';
 
 my $c = MtmCluster->new(override => ['read_consistency=local'], nodes => 2, set => [ map { "multimaster.$_" }
-	qw(debug_parallel_apply=single max_apply_lag=10min heartbeat_recv_timeout=10s) ]);
+	qw(debug_parallel_apply=single max_apply_lag=10min heartbeat_recv_timeout=10s trigger_timeout=0) ]);
 $c->script(1, <<'SQL');
 BEGIN;
 CREATE FUNCTION gate(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS

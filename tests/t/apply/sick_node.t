@@ -185,7 +185,7 @@ for (qw(relaxed strict))
 {
 	$level = $_;
 	$c = MtmCluster->new(http => 1, consistency => $level, set => [ 'max_connections=20', 'max_wal_senders=0',
-		map { "multimaster.$_" } qw(heartbeat_recv_timeout=3s apply_error_timeout=-1 max_apply_lag=1min) ]);
+		map { "multimaster.$_" } qw(heartbeat_recv_timeout=3s apply_error_timeout=-1 max_apply_lag=1min trigger_timeout=0) ]);
 	$c->query(1, <<'SQL');
 CREATE FUNCTION held(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
 	$$ BEGIN WHILE (pg_stat_file('hold', true)).size IS NOT NULL LOOP PERFORM pg_sleep(0.05); END LOOP; RETURN n; END $$;

@@ -15,7 +15,7 @@ use Time::HiRes qw(sleep);
 
 my $STUCK = 2;
 my $c = MtmCluster->new(override => ['read_consistency=local'], nodes => 3, http => 1, set => [ 'multimaster.apply_error_timeout=2s',
-	'multimaster.max_online_lag=-1' ]);
+	'multimaster.max_online_lag=-1', 'multimaster.invalidate_failing_indexes=off' ]);
 
 # A disk that is full where the node's own table says so
 $c->script(1, <<'SQL');

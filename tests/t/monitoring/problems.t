@@ -107,7 +107,8 @@ sub cannot_apply
 	return reports(2, '', 0);
 }
 
-$c = MtmCluster->new(http => 1, set => [ 'archive_mode=on', 'archive_command=true', 'multimaster.apply_error_timeout=1' ]);
+$c = MtmCluster->new(http => 1, set => [ 'archive_mode=on', 'archive_command=true', 'multimaster.apply_error_timeout=1',
+	'multimaster.invalidate_failing_indexes=off' ]);
 reports(1, '', 0);
 
 # --- what every node knows -----------------------------------------------
@@ -214,7 +215,7 @@ $c->destroy;
 
 # --- an asynchronous cluster ---------------------------------------------
 
-$c = MtmCluster->new(nodes => 2, mode => 'eventual', http => 1, set => ['multimaster.apply_error_timeout=1']);
+$c = MtmCluster->new(nodes => 2, mode => 'eventual', http => 1, set => ['multimaster.apply_error_timeout=1', 'multimaster.invalidate_failing_indexes=off']);
 cannot_apply('merge_blocked');
 
 done_testing();

@@ -14,6 +14,7 @@
  * W2. Each row has the whole of multimaster.trigger_timeout, so no transaction is too large.
  * W3. An index collects strikes for one transaction.  With MAX_STRIKES, any process that uses it for
  *	   that transaction fails at once, with an error that is not transient.
+ * W4. With multimaster.invalidate_failing_indexes off, nothing is watched: waiting is then the lesser evil.
  *
  *-------------------------------------------------------------------------
  */
@@ -126,7 +127,7 @@ mtm_failing_index_enter(Relation index)
 	outer_context = error_context_stack;
 	pulses = 0;
 	blocked = false;
-	watching = true;
+	watching = mtm_invalidate_failing_indexes;	/* W4 */
 }
 
 /* Raises an error if a function has caught its cancellation, because its result may then be wrong */
@@ -152,8 +153,8 @@ mtm_failing_index_is_blocked(void)
 		(lock->tag.locktag_type != LOCKTAG_TRANSACTION || error_context_stack->previous != outer_context);
 }
 
-/* In the signal handler.  Returns whether a function has delayed this node for another second. */
-bool
+/* In the signal handler, once a second */
+void
 mtm_failing_index_pulse(int timeout)
 {
 	const uint32 wait = *my_wait_event_info & WAIT_CLASS_MASK;
@@ -162,7 +163,6 @@ mtm_failing_index_pulse(int timeout)
 	blocked = false;
 	if (counts && ++pulses > timeout)
 		mtm_shield_cancel(++overdue_pulses);
-	return counts && pulses > 1;
 }
 
 /* An error context callback, which sees the stack of contexts as it is where a message is raised */

@@ -93,9 +93,8 @@ count_pulse(void)
 		if (max_pulses - pulses < trigger_timeout - 1)
 			pg_atomic_fetch_add_u32(delay_seconds, 1);
 	}
-	else if (mtm_failing_index_pulse(trigger_timeout))
-		pg_atomic_fetch_add_u32(delay_seconds, 1);
 	cancel_if_overdue();
+	mtm_failing_index_pulse(trigger_timeout);
 }
 
 int

@@ -32,7 +32,7 @@ extern void mtm_suspects_transaction(XactEvent event);
 
 extern void mtm_failing_index_init(void);
 extern void mtm_failing_index_begin_process(void);
-extern bool mtm_failing_index_pulse(int timeout);
+extern void mtm_failing_index_pulse(int timeout);
 extern void mtm_failing_index_transaction(XactEvent event);
 extern void mtm_failing_index_subtransaction_aborts(void);
 
