@@ -22,7 +22,6 @@
 #include "admin/functions/admin.h"
 #include "admin/setup_check/match.h"
 #include "base/node/node.h"
-#include "consensus/commit_order/read_lease.h"
 #include "consensus/commit_order/turn.h"
 #include "http_private.h"
 

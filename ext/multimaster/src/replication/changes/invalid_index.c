@@ -110,14 +110,15 @@ is_fault_of(Relation index, const MtmFailingIndex *suspect, int sqlerrcode)
 {
 	const int	category = ERRCODE_TO_CATEGORY(sqlerrcode);
 	const bool	evaluates = mtm_index_has_expressions(index);
+	const bool	resolves_conflicts = mtm_shared->eventual && index->rd_index->indisunique;
 
 	/* I4 */
-	if (mtm_shared->eventual && index->rd_index->indisunique && !evaluates)
+	if (resolves_conflicts && !evaluates)
 		return false;
 	if (suspect->raised == sqlerrcode || category == ERRCODE_PROGRAM_LIMIT_EXCEEDED)
 		return true;
 	/* a merge gets a unique violation when a local session is faster */
-	if (!evaluates || (mtm_shared->eventual && sqlerrcode == ERRCODE_UNIQUE_VIOLATION))
+	if (!evaluates || (resolves_conflicts && sqlerrcode == ERRCODE_UNIQUE_VIOLATION))
 		return false;
 	return mtm_index_runs_user_code(index) ||
 		(category != ERRCODE_INTEGRITY_CONSTRAINT_VIOLATION && category != ERRCODE_INTERNAL_ERROR && category != ERRCODE_SYSTEM_ERROR);

@@ -39,7 +39,7 @@
 #include "base/compat/patch.h"
 #include "commands/ddl/ddl.h"
 #include "base/user_code/shield.h"
-#include "base/util/dependencies.h"
+#include "base/util/util.h"
 #include "replay.h"
 #include "write_guard.h"
 
