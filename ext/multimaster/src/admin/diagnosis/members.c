@@ -13,6 +13,8 @@
 #include <math.h>
 
 #include "catalog/pg_authid_d.h"
+#include "commands/dbcommands.h"
+#include "common/string.h"
 #include "libpq-fe.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
@@ -21,6 +23,8 @@
 #include "admin/functions/admin.h"
 #include "admin/major_upgrade/major.h"
 #include "base/peer/peer.h"
+#include "base/user_code/shield.h"
+#include "consensus/commit_order/turn.h"
 #include "consensus/worker/consensus.h"
 #include "replication/async_merge/merge.h"
 #include "replication/changes/replay.h"
@@ -391,7 +395,7 @@ diagnose_service(Findings *f, const MtmMemberStatus *m)
 	if (m->kind == RAFT_LEARNER)
 		mtm_problem(f, "joining", MTM_NOTICE, m->id, "Node %d is joining the cluster and cannot vote yet.", m->id);
 	if (m->lag_us >= LARGE_LAG_US)
-		mtm_problem(f, "lagging", MTM_NOTICE, m->id, "Node %d is %s behind%s: queries on it may return stale data.", m->id,
+		mtm_problem(f, "lagging", MTM_NOTICE, m->id, "Node %d is %s behind%s: strong reads on it wait or time out, and other reads return stale data.", m->id,
 					time_span(m->lag_us / 1e6), m->lag_bytes == 0 ? "" : psprintf(", %s", mtm_size_text(m->lag_bytes)))->remedy =
 			"Check its disk, and its applier in pg_stat_activity.";
 	if (mtm_throttled_by(m) != 0)
@@ -401,12 +405,41 @@ diagnose_service(Findings *f, const MtmMemberStatus *m)
 			"Reduce the write load, or check the slow node's applier in pg_stat_activity.";
 }
 
+/* Like mtm.apply_failures(), this names them only to superusers.  Returns how many it has named. */
+static int
+report_failed_indexes(Findings *f)
+{
+	MtmShielded index;
+	Oid			database;
+	int			named = 0;
+
+	f->local = true;
+	for (int n = 0; f->logged_in && superuser() && mtm_failed_index(n, &index, &database); n++)
+	{
+		const char *name = quote_qualified_identifier(NameStr(index.nspname), NameStr(index.name));
+		const char *datname = get_database_name(database);
+
+		/* another database may have another encoding */
+		if (datname == NULL || (database != MyDatabaseId && !pg_is_ascii(name)))
+			continue;
+		mtm_problem(f, "apply_failures", MTM_ERROR, f->my_id,
+					"Index %s in database \"%s\" has failed on node %d, and is invalid there. The replicated rows were stored.",
+					name, datname, f->my_id)->remedy =
+			psprintf("See mtm.apply_failures() in that database on that node. Fix the function or delete the row, and run there: REINDEX INDEX %s", name);
+		named++;
+	}
+	f->local = false;
+	return named;
+}
+
 static void
 diagnose_applied_rows(Findings *f, const MtmMemberStatus *m)
 {
-	if (m->figures.divergence.apply_failures > 0)
+	const int	named = m->id == f->my_id ? report_failed_indexes(f) : 0;
+
+	if ((int) m->figures.divergence.apply_failures > named)
 		mtm_problem(f, "apply_failures", MTM_ERROR, m->id,
-					"A trigger or an invalid index has failed on node %d. The replicated rows were stored.", m->id)->remedy =
+					"A trigger or an index has failed on node %d. The replicated rows were stored.", m->id)->remedy =
 			"Review mtm.apply_failures() in that node's databases. Drop or rebuild an index, or fix a trigger and run there: SELECT mtm.clear_apply_failures()";
 	if (m->figures.divergence.unacknowledged > 0)
 		mtm_problem(f, "unacknowledged_differences", MTM_DIFFERENCE, m->id,
@@ -425,7 +458,9 @@ diagnose_progress(Findings *f)
 	if (stall.since_ms != 0 && stall.is_ddl)
 		mtm_problem(f, "slow_ddl", MTM_NOTICE, f->my_id, "Node %d %s.", f->my_id, mtm_stall_text(&stall))->remedy = pstrdup(stall.remedy);
 	else if (stall.since_ms != 0)
-		mtm_problem(f, "apply_stalled", MTM_RISK, f->my_id, "Node %d %s.", f->my_id, mtm_stall_text(&stall))->remedy = pstrdup(stall.remedy);
+		mtm_problem(f, "apply_stalled", MTM_RISK, f->my_id, "Node %d %s. Meanwhile its commits wait, and %s.", f->my_id, mtm_stall_text(&stall),
+					mtm_has_strong_readers() ? "strong reads fail after multimaster.read_timeout" : "its queries return stale data")->remedy =
+			pstrdup(stall.remedy);
 }
 
 static void
