@@ -265,6 +265,7 @@ cluster_state_read(const struct invocation *inv, PGconn *conn, int timeout_ms, s
 		return rc;
 
 	state->problems.target = target_words(inv);
+	state->problems.inv = inv;
 	error = problems_available(conn, timeout_ms) ? problems_read(&state->problems, conn, timeout_ms, "true") :
 		legacy_cluster_problems(&state->problems, conn, timeout_ms, state);
 	if (error != NULL)

@@ -13,10 +13,13 @@
 #include "../base/escape.h"
 #include "../base/table.h"
 #include "../base/text.h"
+#include "../server/cluster_view.h"
 #include "../server/connection.h"
 
 /* In mtm.problems(), this ends a command that must be told how to reach the cluster */
 #define TARGET_PLACEHOLDER " -d CONNINFO"
+/* Likewise, followed by a name and a quote */
+#define DATABASE_PLACEHOLDER " -d 'CONNINFO dbname="
 
 static const char *const severity_names[] = {"notice", "risk", "error", "difference", "outage"};
 
@@ -51,11 +54,18 @@ problems_available(PGconn *conn, int timeout_ms)
 }
 
 static const char *
-command(const struct problems *list, const PGresult *result, int row, int column)
+command(const struct problems *list, PGconn *conn, const PGresult *result, int row, int column)
 {
 	const char *text = PQgetvalue(result, row, column);
 	const char *done = "";
+	const char *in = list->inv != NULL ? strstr(text, DATABASE_PLACEHOLDER) : NULL;
 
+	if (in != NULL)
+	{
+		const char *name = in + strlen(DATABASE_PLACEHOLDER);
+
+		return text_format("%.*s%s", (int) (in - text), text, target_words_in(list->inv, conn, text_format("%.*s", (int) strcspn(name, "'"), name)));
+	}
 	for (const char *at; list->target != NULL && (at = strstr(text, TARGET_PLACEHOLDER)) != NULL; text = at + strlen(TARGET_PLACEHOLDER))
 		done = text_format("%s%.*s%s", done, (int) (at - text), text, list->target);
 	return PQgetisnull(result, row, column) ? NULL : text_format("%s%s", done, text);
@@ -99,10 +109,10 @@ read_from(struct problems *list, PGconn *conn, int timeout_ms, const char *sourc
 	{
 		struct problem *problem = problem_add(list, text_copy(PQgetvalue(result, r, 0)), severity_named(PQgetvalue(result, r, 1)),
 											  atoi(PQgetvalue(result, r, 2)), text_copy(PQgetvalue(result, r, 3)),
-											  command(list, result, r, 4));
+											  command(list, conn, result, r, 4));
 
-		problem->if_lost = command(list, result, r, 5);
-		problem->to_replace = command(list, result, r, 6);
+		problem->if_lost = command(list, conn, result, r, 5);
+		problem->to_replace = command(list, conn, result, r, 6);
 	}
 	PQclear(result);
 	return error;

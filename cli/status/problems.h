@@ -15,6 +15,8 @@
 #include <stdbool.h>
 #include <stdio.h>
 
+struct invocation;
+
 /* In ascending order, as in docs/reference/problems.md */
 enum severity
 {
@@ -42,6 +44,7 @@ struct problems
 {
 	struct problem *first;
 	const char *target;			/* the options that select the cluster, for remedies */
+	const struct invocation *inv;	/* if set, the same for remedies in a certain database */
 };
 
 extern struct problem *problem_add(struct problems *list, const char *code, enum severity severity, int node,

@@ -184,7 +184,7 @@ is(($c->command('cluster', 'verify', '"<i>payroll"', '-d', $c->uri(1)))[0], 8, '
 reports(1, 'nodes_differ:', 8);
 like(sql_json(1), qr/<i>payroll\\" on node 3/, 'SQL names the table and the node');
 unlike(anonymous(1), qr/payroll/, 'HTTP names no table');
-follow_remedy($c, 'nodes_differ');
+follow_remedy($c, 'nodes_differ', status => [ '-d', $c->home->uri(1) ]);
 reports(1, '', 0);
 
 # --- what only a client knows --------------------------------------------

@@ -29,6 +29,8 @@
 #include "commands/slots/slots.h"
 #include "diagnosis_private.h"
 
+#define PLAIN_NAME "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-."
+
 PG_FUNCTION_INFO_V1(mtm_problems);
 
 static volatile bool *endpoint_down;	/* in shared memory */
@@ -128,10 +130,22 @@ diagnose_non_member(Findings *f)
 			"Create one with \"mtm cluster create\" or mtm.init_cluster().";
 }
 
+/* The target of a command that works in one database; NULL if its name is hidden, or would need quotes */
+static const char *
+target_in(const Findings *f, Oid database)
+{
+	const char *name = f->logged_in ? get_database_name(database) : NULL;
+
+	if (mtm_db_count() == 0)
+		return f->target;
+	return name != NULL && name[strspn(name, PLAIN_NAME)] == '\0' ? psprintf(" -d 'CONNINFO dbname=%s'", name) : NULL;
+}
+
 static void
 report_difference(Findings *f, const MtmUnresolved *found)
 {
-	const char *remedy = "This command shows the rows, and asks before it changes them: mtm cluster repair";
+	const char *all = psprintf("%s%s", mtm_db_count() > 0 ? " --all-databases" : "", f->target);
+	const char *target = target_in(f, found->database);
 	StringInfoData nodes;
 	MtmProblem *problem;
 
@@ -142,14 +156,14 @@ report_difference(Findings *f, const MtmUnresolved *found)
 						  found->subject ? psprintf(" at %s", timestamptz_to_str(found->found_at)) : "",
 						  found->subject ? found->subject : mtm_db_count() > 0 ? "a replicated database" : "the replicated database",
 						  nodes.data);
-	if (mtm_db_count() > 0)
-		remedy = found->of_indexes ? "REINDEX the indexes that this command reports, then run it again: mtm cluster verify --indexes --all-databases" :
-			"This command shows the differences and how to repair them: mtm cluster verify --all-databases";
-	else if (found->of_indexes)
-		remedy = "REINDEX the indexes that this command reports, then run it again: mtm cluster verify --indexes";
-	else if (found->subject != NULL && strcmp(found->subject, MTM_SUBJECT_DEFINITIONS) == 0)
-		remedy = "Fix what this command reports, or rebuild the node, then run it again: mtm cluster verify";
-	problem->remedy = psprintf("%s%s", remedy, f->target);
+	if (found->of_indexes)
+		problem->remedy = psprintf("REINDEX the indexes that this command reports, then run it again: mtm cluster verify --indexes%s", all);
+	else if (!found->of_rows)
+		problem->remedy = psprintf("Fix what this command reports, or rebuild the node, then run it again: mtm cluster verify%s", all);
+	else if (target != NULL)
+		problem->remedy = psprintf("This command shows the rows, and asks before it changes them: mtm cluster repair%s", target);
+	else
+		problem->remedy = psprintf("This command shows the differences and how to repair them: mtm cluster verify%s", all);
 }
 
 static void

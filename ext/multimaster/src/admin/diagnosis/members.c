@@ -304,7 +304,8 @@ report_disabled(Findings *f, const MtmMemberStatus *m)
 					m->id, why)->remedy =
 			m->figures.has_damaged_pages ? replace_remedy(f, m) :
 			psprintf("Review the other nodes' mtm.differences, and call mtm.acknowledge_differences() there. "
-					 "Repair its rows with \"mtm cluster repair%s\", then run: mtm node resume %d%s", f->target, m->id, f->target);
+					 "Repair its rows with \"mtm cluster repair%s\"%s, then run: mtm node resume %d%s",
+					 f->target, mtm_db_count() > 0 ? " in each database that differs" : "", m->id, f->target);
 	else
 		(void) report_cause(f, m, m->figures.cause, why);
 }

@@ -35,6 +35,8 @@ typedef struct MtmUnresolved
 	uint32		odd_nodes;		/* an MtmNodeSet */
 	int64		differences;
 	bool		of_indexes;
+	bool		of_rows;
+	Oid			database;
 } MtmUnresolved;
 
 /* Outside a transaction, these read only shared memory (record_status.c) */

@@ -120,6 +120,8 @@ mtm_visible_findings(void)
 		copy = palloc(sizeof(MtmUnresolved));
 		*copy = (MtmUnresolved) {visible_subject(finding), finding->found.time, finding->odd_nodes, finding->differences};
 		copy->of_indexes = strcmp(finding->subject, MTM_SUBJECT_INDEXES) == 0;
+		copy->of_rows = !copy->of_indexes && strcmp(finding->subject, MTM_SUBJECT_DEFINITIONS) != 0;
+		copy->database = mtm_db_oid(finding->database);
 		list = lappend(list, copy);
 	}
 	return list;
