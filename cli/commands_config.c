@@ -43,6 +43,18 @@ static const struct command hba_commands[] = {
 		.options = {NODE_TO_ASK, OPT_DRY_RUN, OPT_TIMEOUT, OPT_HELP},
 		.run = run_config_hba_set,
 	},
+	{
+		.name = "restore",
+		.summary = "put the nodes' and the cluster's rules back on all nodes",
+		.description =
+		"Use this after a template has replaced pg_hba.conf. It also adds rules for the\n"
+		"present addresses of the members, and works while the nodes cannot log in to\n"
+		"each other. The exit code is 4 if a node could not be reached; run the command\n"
+		"again on that node's machine.",
+		.example = "mtm config hba restore -d mydb",
+		.options = {NODE_TO_ASK, OPT_TIMEOUT, OPT_HELP},
+		.run = run_config_hba_restore,
+	},
 	{0}
 };
 

@@ -17,6 +17,7 @@
 #include "../server/conninfo.h"
 #include "../server/debian.h"
 #include "../server/server_processes.h"
+#include "../server/server_sql.h"
 #include "../server/standard.h"
 #include "../standby/archive.h"
 #include "../status/wal_consumers.h"
@@ -219,18 +220,19 @@ adapt_addresses(const struct restore *r)
 	return true;
 }
 
-/* The marks keep these rules ahead of those of "mtm config hba", which do not know this machine */
+/* The nodes' block stays ahead of the rules of "mtm config hba", which do not know this machine */
 static bool
 admit_nodes(const struct restore *r)
 {
 	const char *login = NOTED(r, "login");
-	const char *rule = text_format("%s all \"%s\"", sslmode_requires_tls(conninfo_option(login, "sslmode")) ? "hostssl" : "host",
+	const char *rule = text_format("%s  all  \"%s\"", sslmode_requires_tls(conninfo_option(login, "sslmode")) ? "hostssl" : "host   ",
 								   conninfo_option(login, "user"));
 	const char *network = option_text(r->inv, OPT_NODES_FROM, NULL);
-	const char *block = text_format("# BEGIN mtm restore\n%s samehost scram-sha-256\n%s# END mtm restore\n", rule,
-									network ? text_format("%s %s scram-sha-256\n", rule, network) : "");
+	const char *lines = text_format("%s  samehost  scram-sha-256\n%s", rule, network ? text_format("%s  %s  scram-sha-256\n", rule, network) : "");
+	const char *path = text_format("%s/pg_hba.conf", r->s.conf);
+	const char *text = file_read(path, false);
 
-	return file_prepend(text_format("%s/pg_hba.conf", r->s.conf), block);
+	return text != NULL && conf_rewrite(path, hba_text_admit(text, lines));
 }
 
 bool

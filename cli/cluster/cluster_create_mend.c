@@ -20,11 +20,6 @@
 #include "../server/connection.h"
 #include "../standby/standby.h"
 
-static const struct hba_block cluster_block = {
-	"# BEGIN mtm cluster (made by \"mtm cluster create\"; what is changed in here is lost)",
-	"# END mtm cluster"
-};
-
 static const char *
 find_password(const struct creation *c)
 {
@@ -113,7 +108,7 @@ mend_server(const struct creation *c, struct member *m, const char *password, co
 	if (rc == MTM_EXIT_OK && !is_node && !c->keeps_role)
 		rc = set_role(c, m, password, verifier);
 	if (rc == MTM_EXIT_OK && m->hba)
-		rc = hba_file_update(&m->s, m->hba_file, &cluster_block, c->role, login_lines(c, m));
+		rc = hba_file_update(&m->s, m->hba_file, &hba_nodes_block, c->role, login_lines(c, m));
 	if (rc == MTM_EXIT_OK)
 		rc = server_execute(&m->s, "SELECT pg_reload_conf()");
 	if (rc == MTM_EXIT_OK && !m->db_exists && !m->referee)

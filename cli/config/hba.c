@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * hba.c
- *		mtm config hba show, set and reset.
+ *		mtm config hba show, set, reset and restore.
  *
  * The rules are exchanged in hexadecimal, because their encoding is unknown.
  *
@@ -12,7 +12,9 @@
 #include <errno.h>
 #include <string.h>
 
+#include "../base/clock.h"
 #include "../base/escape.h"
+#include "../base/process.h"
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
@@ -20,6 +22,9 @@
 
 #define MAX_RULES_SIZE (1024 * 1024)
 #define RULES_QUERY "SELECT concat(max(cluster_value)) FROM mtm.get_config() WHERE name = 'pg_hba'"
+/* A row lock at the leader would need a login there */
+#define REQUEST_RESTORE "SELECT set_config('multimaster.lock_waits', 'contended', true), mtm.request_hba_restore()"
+#define POLL_MS 200
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 static enum mtm_exit
@@ -198,6 +203,71 @@ run_config_hba_set(const struct invocation *inv)
 	}
 	else if (rc == MTM_EXIT_OK)
 		rc = MTM_EXIT_INTERNAL;
+	cluster_close(&view);
+	return rc;
+}
+
+static enum mtm_exit
+restore_node(PGconn *conn, int id, int timeout_ms)
+{
+	PGresult   *result = connection_query(conn, "SELECT mtm.restore_hba()", 0, NULL, timeout_ms);
+	enum mtm_exit rc = MTM_EXIT_OK;
+
+	if (PQresultStatus(result) == PGRES_TUPLES_OK)
+		printf("node %d: access rules restored\n", id);
+	else
+		rc = fail(MTM_EXIT_DEGRADED, "node %d: %s", id, result_error(result, conn));
+	PQclear(result);
+	return rc;
+}
+
+/* A node that refuses our login and that of the nodes gets the request through its links, and then lets us in. */
+static PGconn *
+reach_for_restore(const struct cluster_view *view, const struct cluster_node *node)
+{
+	PGconn	   *conn = cluster_connect_member(view->conn, node->id, view->timeout_ms);
+	int64_t		deadline;
+	PGresult   *result;
+
+	if (conn != NULL || view->eventual || strcmp(node->state, "online") != 0)
+		return conn;
+	result = connection_retry(view->conn, REQUEST_RESTORE, false, view->timeout_ms);
+	deadline = PQresultStatus(result) == PGRES_TUPLES_OK ? clock_ms() + view->timeout_ms : 0;
+	if (deadline == 0)
+		warning("could not send the request to node %d: %s", node->id, result_error(result, view->conn));
+	PQclear(result);
+	while ((conn = cluster_connect_member(view->conn, node->id, view->timeout_ms)) == NULL && clock_ms() < deadline)
+		sleep_ms(POLL_MS);
+	return conn;
+}
+
+enum mtm_exit
+run_config_hba_restore(const struct invocation *inv)
+{
+	struct cluster_view view;
+	enum mtm_exit rc = cluster_open(inv, &view);
+
+	if (rc == MTM_EXIT_OK && !connection_value(view.conn, "SELECT to_regproc('mtm.restore_hba') WHERE current_setting('is_superuser')::bool", 0, view.timeout_ms))
+		rc = fail(MTM_EXIT_CONFIG, "restoring the access rules needs a superuser, and version 1.9 of the extension");
+	if (rc != MTM_EXIT_OK)
+	{
+		cluster_close(&view);
+		return rc;
+	}
+	rc = restore_node(view.conn, view.my_id, view.timeout_ms);
+	for (const struct cluster_node *node = view.node; node < view.node + view.n; node++)
+	{
+		PGconn	   *conn = node->id != view.my_id ? reach_for_restore(&view, node) : NULL;
+
+		if (conn == NULL && node->id != view.my_id)
+		{
+			rc = fail(MTM_EXIT_DEGRADED, "could not log in to node %d", node->id);
+			hint("If its pg_hba.conf was replaced, run this command on its machine.");
+		}
+		else if (conn != NULL && restore_node(conn, node->id, view.timeout_ms) != MTM_EXIT_OK)
+			rc = MTM_EXIT_DEGRADED;
+		PQfinish(conn);
+	}
 	cluster_close(&view);
 	return rc;
 }

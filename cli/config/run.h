@@ -16,5 +16,6 @@ extern enum mtm_exit run_config_reset(const struct invocation *inv);
 extern enum mtm_exit run_config_hba_show(const struct invocation *inv);
 /* Without an argument, it removes the rules */
 extern enum mtm_exit run_config_hba_set(const struct invocation *inv);
+extern enum mtm_exit run_config_hba_restore(const struct invocation *inv);
 
 #endif							/* CONFIG_RUN_H */

@@ -18,6 +18,12 @@
 #include "../base/text.h"
 #include "connection.h"
 
+/* The nodes maintain this block; see the extension's node_rules.c */
+const struct hba_block hba_nodes_block = {
+	"# BEGIN mtm cluster (made by \"mtm cluster create\"; what is changed in here is lost)",
+	"# END mtm cluster"
+};
+
 static bool
 is_line(const char *line, size_t len, const char *expected)
 {
@@ -75,6 +81,46 @@ hba_text_edit(const char *text, const struct hba_block *marks, const char *owner
 	}
 	text_add(&all, rest.len > 0 ? rest.data : "", rest.len);
 	return all.data;
+}
+
+/* The lines between the marks of the nodes' block; "" without one */
+static const char *
+node_rules(const char *text)
+{
+	const char *begin = strstr(text, hba_nodes_block.begin);
+	const char *end = begin ? strstr(begin += strlen(hba_nodes_block.begin), hba_nodes_block.end) : NULL;
+
+	return end ? text_format("%.*s", (int) (end - begin), begin) : "";
+}
+
+const char *
+hba_text_admit(const char *text, const char *lines)
+{
+	for (size_t len, next; *lines != '\0'; lines += next)
+	{
+		next = text_line(lines, &len);
+		/* no line names that owner, so none is removed */
+		if (strstr(node_rules(text), text_format("%.*s", (int) len, lines)) == NULL)
+			text = hba_text_edit(text, &hba_nodes_block, "\n", text_format("%.*s\n", (int) len, lines));
+	}
+	return text;
+}
+
+const char *
+hba_text_admit_like(const char *text, const char *other)
+{
+	const char *lines = node_rules(other);
+
+	for (size_t len, next; *lines != '\0'; lines += next)
+	{
+		const char *role_end;
+
+		next = text_line(lines, &len);
+		role_end = memrchr(lines, '"', len);
+		if (role_end != NULL && strstr(node_rules(text), text_format("\n%.*s\"", (int) (role_end - lines), lines)) != NULL)
+			text = hba_text_admit(text, text_format("%.*s", (int) len, lines));
+	}
+	return text;
 }
 
 /*

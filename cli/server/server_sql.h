@@ -64,4 +64,11 @@ extern const char *set_consistency_sql(const char *level);
 /* The same edit, applied to a file's text */
 extern const char *hba_text_edit(const char *text, const struct hba_block *marks, const char *owner, const char *new_lines);
 
+/* The rules with which the nodes log in to each other */
+extern const struct hba_block hba_nodes_block;
+/* Adds those of the lines that this block lacks; creates it if necessary */
+extern const char *hba_text_admit(const char *text, const char *lines);
+/* Adds the rules of another file's block whose type, database and role already occur in this one's */
+extern const char *hba_text_admit_like(const char *text, const char *other);
+
 #endif							/* SERVER_SQL_H */

@@ -29,7 +29,7 @@ static const char known_pattern[] =
 	"|pg_logical/(replorigin_checkpoint([.]tmp)?|multimaster_(anchor|node([.]new)?)|mappings(/map-[-_0-9A-Fa-f]+)?"
 	"|snapshots(/[-0-9A-F]+[.]snap([.][0-9]+[.]tmp)?)?)"
 	"|pg_replslot/[a-z0-9_]+([.]tmp)?(/((state|multimaster)([.]tmp)?|xid-[^/]*[.]spill))?"
-	"|pg_multimaster/((addresses|clock|comparisons|copied_from|divergence|epoch|failures|former|node|renewal|runs|service|settings|verifier)([.]new)?"
+	"|pg_multimaster/((addresses|clock|comparisons|copied_from|divergence|epoch|failures|former|node|node_rules|renewal|runs|service|settings|verifier)([.]new)?"
 	"|log([.]next)?(/([0-9a-f]{16}[.](seg|spare)|(mark|vote|prepare)([.]new)?))?)"
 	"|pg_multimaster/new_database[.][0-9]+([.]new)?"
 	"|pg_multimaster/backup([.](lock|log|mtm-new|archived([.]mtm-new)?|conf(/.*)?))?"

@@ -10,6 +10,30 @@ AS 'MODULE_PATHNAME', 'mtm_apply_xid_epochs' LANGUAGE C VOLATILE STRICT;
 ALTER TABLE mtm.members ALTER conninfo SET STATISTICS 0;
 ALTER TABLE mtm.standby_state ALTER value SET STATISTICS 0;
 
+-- ---- the nodes' own access rules ----
+
+CREATE FUNCTION mtm.admit_node(conninfo text) RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_admit_node' LANGUAGE C VOLATILE STRICT;
+COMMENT ON FUNCTION mtm.admit_node IS 'add the hosts of a connection string to the rules for nodes in this node''s pg_hba.conf';
+
+CREATE FUNCTION mtm.restore_hba() RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_restore_hba' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.restore_hba IS 'put the nodes'' and the cluster''s rules back into this node''s pg_hba.conf';
+
+CREATE FUNCTION mtm.request_hba_restore() RETURNS void
+AS 'MODULE_PATHNAME', 'mtm_request_hba_restore' LANGUAGE C VOLATILE;
+
+CREATE FUNCTION mtm.hba_restore_requested() RETURNS trigger
+AS 'MODULE_PATHNAME', 'mtm_hba_restore_requested' LANGUAGE C;
+REVOKE ALL ON FUNCTION mtm.hba_restore_requested FROM PUBLIC;
+
+CREATE TABLE mtm.hba_restores (
+	requested timestamptz PRIMARY KEY
+);
+COMMENT ON TABLE mtm.hba_restores IS 'requests of "mtm config hba restore" to nodes that refuse new logins';
+CREATE TRIGGER restore_hba AFTER INSERT ON mtm.hba_restores FOR EACH ROW EXECUTE FUNCTION mtm.hba_restore_requested();
+ALTER TABLE mtm.hba_restores ENABLE REPLICA TRIGGER restore_hba;
+
 -- ---- initial privileges; this section must be the last one ----
 
 -- PostgreSQL does not record privileges that come from ALTER DEFAULT PRIVILEGES as initial, so pg_dump

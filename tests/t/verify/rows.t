@@ -103,7 +103,7 @@ sub check_mode
 			all_wrong => 'differs 10000', (map { $_ => 'differs 1' } $ODD, qw(broken hidden low no_columns lost altered)),
 			'pg_catalog.pg_largeobject' => $sync ? 'differs 1' : 'same 0',
 			($sync ? (view => 'differs 2', map { ("mtm.$_" => 'same 0') }
-				qw(origin_progress sequence_positions slot_copies slot_positions subscription_copies subscription_progress)) : ())
+				qw(hba_restores origin_progress sequence_positions slot_copies slot_positions subscription_copies subscription_progress)) : ())
 		},
 		'verdict and number of differences of each table') or diag explain \%table;
 	is_deeply([ grep { $_->{verdict} eq 'differs' && "@{ $_->{odd_nodes} }" ne '3' } @result ], [], 'node 3 is the odd one');

@@ -21,6 +21,7 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
+#include "admin/setup_check/config.h"
 #include "base/node/node.h"
 #include "core/base/quorum.h"
 #include "base/peer/peer.h"
@@ -258,10 +259,20 @@ mtm_alter_node(PG_FUNCTION_ARGS)
 	{
 		/* a node that is cut off may have missed the GRANT, and needs the string to receive it */
 		mtm_link_privileges_check(&members[node], conninfo, node == mtm_my_id() || members[node].connected ? ERROR : WARNING);
+		mtm_config_admit(conninfo, WARNING);
 		mtm_member_alter(node, conninfo);
 		PG_RETURN_VOID();
 	}
-	mtm_check_leads_to(node, members[node].referee, conninfo);
+
+	/*
+	 * A wrong string must not get an access rule, but a node needs that rule to reach itself.  The other nodes add
+	 * theirs when they see the changed member.
+	 */
+	if (node != mtm_my_id())
+		mtm_check_leads_to(node, members[node].referee, conninfo);
+	mtm_config_admit(conninfo, WARNING);
+	if (node == mtm_my_id())
+		mtm_check_leads_to(node, members[node].referee, conninfo);
 	if (reaches_leader())
 	{
 		mtm_link_privileges_check(&members[node], conninfo, ERROR);

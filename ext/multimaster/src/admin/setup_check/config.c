@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "access/xact.h"
+#include "access/xlog.h"
 #include "catalog/pg_parameter_acl.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
@@ -45,6 +46,9 @@ PG_FUNCTION_INFO_V1(mtm_merge_config);
 PG_FUNCTION_INFO_V1(mtm_get_config);
 PG_FUNCTION_INFO_V1(mtm_set_hba);
 PG_FUNCTION_INFO_V1(mtm_check_hba);
+PG_FUNCTION_INFO_V1(mtm_admit_node);
+PG_FUNCTION_INFO_V1(mtm_restore_hba);
+PG_FUNCTION_INFO_V1(mtm_request_hba_restore);
 PG_FUNCTION_INFO_V1(mtm_restart_node);
 
 typedef struct Change
@@ -154,7 +158,7 @@ apply_change(void *arg)
 
 	if (is_hba(change->name))
 	{
-		mtm_hba_apply(change->value);
+		mtm_hba_apply(change->value, true);
 		return;
 	}
 	if (change->value != NULL)
@@ -236,6 +240,53 @@ mtm_config_hba_differs(void)
 	if (change == NULL)
 		return access(HbaFileName, R_OK) == 0 && !mtm_hba_has(NULL);
 	return !mtm_hba_has(change->value);
+}
+
+/* Runs a change of pg_hba.conf under the lock of merge_changes() */
+static void
+edit_hba(void (*edit) (void *arg), void *arg, int elevel)
+{
+	ErrorData  *error;
+
+	LockSharedObject(ParameterAclRelationId, InvalidOid, 0, ExclusiveLock);
+	error = mtm_attempt(edit, arg);
+	UnlockSharedObject(ParameterAclRelationId, InvalidOid, 0, ExclusiveLock);
+	if (error != NULL)
+	{
+		error->elevel = elevel;
+		ThrowErrorData(error);
+	}
+}
+
+static void
+admit(void *conninfo)
+{
+	mtm_node_rules_extend(conninfo);
+}
+
+void
+mtm_config_admit(const char *conninfo, int elevel)
+{
+	/* a new node can be told addresses before its recovery has ended */
+	if (!RecoveryInProgress())
+		edit_hba(admit, unconstify(char *, conninfo), elevel);
+}
+
+static void
+restore_hba(void *arg)
+{
+	const Change *change = find_change(load_changes(), MTM_HBA_SETTING);
+
+	/* the nodes' rules first, because the others may end with one that rejects everybody else */
+	const bool	protect_logins = mtm_node_rules_restore();
+
+	mtm_hba_apply(change ? change->value : NULL, protect_logins);
+}
+
+void
+mtm_config_restore_hba(int elevel)
+{
+	edit_hba(restore_hba, NULL, elevel);
 }
 
 static bool
@@ -417,6 +468,39 @@ mtm_check_hba(PG_FUNCTION_ARGS)
 {
 	check_caller_on_node_or_copy();
 	PG_RETURN_INT64(check_change(MTM_HBA_SETTING, requested_rules(fcinfo), PG_ARGISNULL(1) ? NULL : text_to_cstring(PG_GETARG_TEXT_PP(1))));
+}
+
+/* admit_node(conninfo text); like the next one, it works on this node only, and without a majority */
+Datum
+mtm_admit_node(PG_FUNCTION_ARGS)
+{
+	const char *conninfo = text_to_cstring(PG_GETARG_TEXT_PP(0));
+
+	mtm_config_check_caller();
+	if (mtm_hba_sources(conninfo) == NIL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("node %d cannot resolve the host in the connection string", mtm_my_id()),
+				 errhint("Specify a string such as 'host=10.0.0.4'.")));
+	mtm_config_admit(conninfo, ERROR);
+	PG_RETURN_VOID();
+}
+
+Datum
+mtm_restore_hba(PG_FUNCTION_ARGS)
+{
+	mtm_config_check_caller();
+	mtm_config_restore_hba(ERROR);
+	PG_RETURN_VOID();
+}
+
+/* The row fires mtm_hba_restore_requested() on the other nodes.  It reaches them through the links, which need no new login. */
+Datum
+mtm_request_hba_restore(PG_FUNCTION_ARGS)
+{
+	mtm_config_check_caller();
+	(void) mtm_match_query("INSERT INTO mtm.hba_restores VALUES (clock_timestamp())", 0, NULL);
+	PG_RETURN_VOID();
 }
 
 Datum

@@ -7,6 +7,8 @@
  * mtm has added for nodes and standbys.  The file is treated as bytes, and the rules are passed around in
  * hexadecimal, because neither has a known encoding.
  *
+ * The rules that admit the nodes are maintained by node_rules.c.
+ *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
@@ -26,7 +28,6 @@
 #include "base/peer/peer.h"
 #include "match_private.h"
 
-#define PARSED_RULES "SELECT coalesce(json_agg(r), '[]') FROM pg_hba_file_rules() WITH ORDINALITY r WHERE type IS NOT NULL"
 #define BLOCK_BEGIN	"# BEGIN mtm config"
 #define BLOCK_END	"# END mtm config"
 
@@ -121,15 +122,24 @@ edit_file(const char *rules)
 	return edit;
 }
 
-/* The file behind any symbolic links */
-static char *
-writable_file(void)
+char *
+mtm_hba_writable_path(void)
 {
 	char		path[PATH_MAX];
 
 	if (realpath(HbaFileName, path) == NULL || access(path, W_OK) != 0 || access(pnstrdup(path, strrchr(path, '/') - path + 1), W_OK) != 0)
-		refuse(psprintf("could not write file \"%s\" or its directory: %m", HbaFileName));
+		return NULL;
 	return pstrdup(path);
+}
+
+static char *
+writable_file(void)
+{
+	char	   *path = mtm_hba_writable_path();
+
+	if (path == NULL)
+		refuse(psprintf("could not write file \"%s\" or its directory: %m", HbaFileName));
+	return path;
 }
 
 /* Lets PostgreSQL parse a copy.  It lies beside the real file, because the names of included files are relative. */
@@ -155,7 +165,7 @@ parse_new_file(const Edit *edit)
 			refuse(line >= 1 && line <= edit->n_lines ? psprintf("line %ld of the rules%s", line, error) :
 				   psprintf("file \"%s\" has an error outside the cluster's rules%s", real, error));
 		}
-		parsed = mtm_match_value(PARSED_RULES, NULL);
+		parsed = mtm_match_value(MTM_PARSED_RULES, NULL);
 	}
 	PG_FINALLY();
 	{
@@ -184,44 +194,60 @@ add_login(StringInfo logins, const char *who, const char *role, const char *data
 	appendStringInfoChar(logins, '}');
 }
 
-/* A member logs in with our connection string, and comes from the addresses in its own */
-static void
-add_member(StringInfo logins, const MtmMemberStatus *member, const char *my_conninfo)
+List *
+mtm_hba_sources(const char *conninfo)
 {
-	const char *who = psprintf("node %d", member->id);
-	const char *role = mtm_conninfo_user(my_conninfo);
-	const char *database = member->referee ? mtm_shared->database : NULL;
-	PQconninfoOption *mine = PQconninfoParse(my_conninfo, NULL);
-	PQconninfoOption *its = PQconninfoParse(member->conninfo, NULL);
-	const bool	tls = EnableSSL && strcmp(mtm_conninfo_value(mine, "sslmode"), "disable") != 0;
+	PQconninfoOption *options = PQconninfoParse(conninfo, NULL);
 	MtmAddresses addresses;
+	List	   *sources = NIL;
 
-	(void) mtm_host_list_expand(its, true, &addresses);
-	PQconninfoFree(mine);
-	PQconninfoFree(its);
-	if (addresses.n == 0)
-		add_login(logins, who, role, database, "0.0.0.0/0", tls);
+	(void) mtm_host_list_expand(options, true, &addresses);
+	PQconninfoFree(options);
 	for (const MtmAddress *a = addresses.list; a < addresses.list + addresses.n; a++)
 	{
 		const char *address = a->hostaddr[0] != '\0' ? a->hostaddr : a->host;
 
 		if (strncmp(address, "127.", 4) == 0)
 			address = "127.0.0.1";
-		add_login(logins, who, role, database, isxdigit((unsigned char) address[0]) || address[0] == ':' ? pnstrdup(address, strcspn(address, "%")) : NULL, tls);
+		sources = lappend(sources, isxdigit((unsigned char) address[0]) || address[0] == ':' ? pnstrdup(address, strcspn(address, "%")) : NULL);
 	}
+	return sources;
 }
 
+/* A member logs in with our connection string */
 void
-mtm_hba_check(const char *rules, const char *caller)
+mtm_hba_add_member_login(StringInfo logins, const char *who, const char *my_conninfo, const char *database, const char *address)
 {
-	const Edit	edit = edit_file(rules);
+	PQconninfoOption *mine = PQconninfoParse(my_conninfo, NULL);
+	const bool	tls = EnableSSL && strcmp(mtm_conninfo_value(mine, "sslmode"), "disable") != 0;
+
+	PQconninfoFree(mine);
+	add_login(logins, who, mtm_conninfo_user(my_conninfo), database, address, tls);
+}
+
+static void
+add_member(StringInfo logins, const MtmMemberStatus *member, const char *my_conninfo)
+{
+	List	   *sources = mtm_hba_sources(member->conninfo);
+	ListCell   *lc;
+
+	if (sources == NIL)
+		sources = list_make1("0.0.0.0/0");
+	foreach(lc, sources)
+		mtm_hba_add_member_login(logins, psprintf("node %d", member->id), my_conninfo, member->referee ? mtm_shared->database : NULL, lfirst(lc));
+}
+
+/* Raises an error if the new file is invalid.  Otherwise names a login that it might lock out, or returns NULL. */
+static const char *
+find_lockout(const Edit *edit, const char *caller)
+{
 	const struct passwd *owner = getpwuid(geteuid());
 	MtmMemberStatus members[MTM_MAX_NODES + 1];
 	StringInfo	logins = makeStringInfo();
 	List	   *lockout;
 
-	if (edit.problem != NULL)
-		refuse(edit.problem);
+	if (edit->problem != NULL)
+		refuse(edit->problem);
 	(void) writable_file();
 	appendStringInfoString(logins, caller ? caller : "");
 	if (mtm_backups_are_automatic() && owner != NULL)
@@ -230,10 +256,25 @@ mtm_hba_check(const char *rules, const char *caller)
 	for (int id = 1; id <= MTM_MAX_NODES && mtm_my_id() != 0; id++)
 		if (members[id].id != 0)
 			add_member(logins, &members[id], members[mtm_my_id()].conninfo);
-	lockout = mtm_match_query("SELECT mtm.hba_lockout((" PARSED_RULES "), $1::json, $2::json, $3::bool)", 3,
-							  (const char *[]) {parse_new_file(&edit), psprintf("[%s]", logins->data), caller ? "true" : "false"});
-	if (lockout != NIL)
-		refuse(linitial(lockout));
+	lockout = mtm_match_query("SELECT mtm.hba_lockout((" MTM_PARSED_RULES "), $1::json, $2::json, $3::bool)", 3,
+							  (const char *[]) {parse_new_file(edit), psprintf("[%s]", logins->data), caller ? "true" : "false"});
+	return lockout != NIL ? linitial(lockout) : NULL;
+}
+
+void
+mtm_hba_check(const char *rules, const char *caller)
+{
+	const Edit	edit = edit_file(rules);
+	const char *lockout = find_lockout(&edit, caller);
+
+	if (lockout != NULL)
+		refuse(lockout);
+}
+
+bool
+mtm_hba_locks_out(const char *text)
+{
+	return find_lockout(&(Edit) {.old = text,.new = text}, NULL) != NULL;
 }
 
 bool
@@ -244,23 +285,40 @@ mtm_hba_has(const char *rules)
 	return edit.new != NULL && edit.problem == NULL && strcmp(edit.old, edit.new) == 0;
 }
 
+static void
+write_file(const Edit *edit, bool protect_logins)
+{
+	const char *lockout = find_lockout(edit, NULL);
+	const char *path = writable_file();
+	const char *present;
+	struct stat st;
+
+	if (lockout != NULL && protect_logins)
+		refuse(lockout);
+	/* read it again, because the check can wait for a name server */
+	present = mtm_read_text_file(path);
+	if (present == NULL || strcmp(present, edit->old) != 0 || stat(path, &st) != 0)
+		refuse("the file was changed concurrently");
+	mtm_write_text_file(path, edit->new);
+	if (chown(path, (uid_t) -1, st.st_gid) != 0 || chmod(path, st.st_mode & ALLPERMS) != 0)
+		ereport(LOG, (errcode_for_file_access(), errmsg("could not restore the permissions of file \"%s\": %m", path)));
+}
+
 void
-mtm_hba_apply(const char *rules)
+mtm_hba_replace(const char *old, const char *new, bool protect_logins)
+{
+	write_file(&(Edit) {.old = old,.new = new}, protect_logins);
+	(void) kill(PostmasterPid, SIGHUP);
+}
+
+void
+mtm_hba_apply(const char *rules, bool protect_logins)
 {
 	if (!mtm_hba_has(rules))
 	{
-		const char *path = writable_file();
-		struct stat st;
-		Edit		edit;
+		const Edit	edit = edit_file(rules);
 
-		mtm_hba_check(rules, NULL);
-		/* read it again, because the check can wait for a name server */
-		edit = edit_file(rules);
-		if (stat(path, &st) != 0 || edit.problem != NULL)
-			refuse("the file was changed concurrently");
-		mtm_write_text_file(path, edit.new);
-		if (chown(path, (uid_t) -1, st.st_gid) != 0 || chmod(path, st.st_mode & ALLPERMS) != 0)
-			ereport(LOG, (errcode_for_file_access(), errmsg("could not restore the permissions of file \"%s\": %m", path)));
+		write_file(&edit, protect_logins);
 	}
 	(void) kill(PostmasterPid, SIGHUP);
 }

@@ -26,10 +26,29 @@ extern List *mtm_match_oids(const char *query);
 
 /* Raises an error if the rules are invalid here, or might lock out a needed login or the caller, which can be NULL */
 extern void mtm_hba_check(const char *rules, const char *caller);
-/* Checks the rules, writes them to pg_hba.conf, and reloads it */
-extern void mtm_hba_apply(const char *rules);
+/* Checks the rules, writes them to pg_hba.conf, and reloads it.  Without protect_logins, they only have to be valid. */
+extern void mtm_hba_apply(const char *rules, bool protect_logins);
+/* The same for the whole text of the file */
+extern void mtm_hba_replace(const char *old, const char *new, bool protect_logins);
+/* Does the file, whose text that is, already reject a node or standby that is connected? */
+extern bool mtm_hba_locks_out(const char *text);
 /* Is that exactly the block in pg_hba.conf? */
 extern bool mtm_hba_has(const char *rules);
+/* The file behind any symbolic links; NULL if the server cannot replace it */
+extern char *mtm_hba_writable_path(void);
+/* The addresses from which the server with that connection string connects.  A NULL element is the Unix socket. */
+extern List *mtm_hba_sources(const char *conninfo);
+/* Appends to a list of logins for mtm.hba_lockout() */
+extern void mtm_hba_add_member_login(StringInfo logins, const char *who, const char *my_conninfo, const char *database, const char *address);
+
+#define MTM_PARSED_RULES "SELECT coalesce(json_agg(r), '[]') FROM pg_hba_file_rules() WITH ORDINALITY r WHERE type IS NOT NULL"
+
+/* ---- node_rules.c; the caller holds the lock of config.c ---- */
+
+/* Saves the block, and adds the members and the hosts of "conninfo", which can be NULL */
+extern void mtm_node_rules_extend(const char *conninfo);
+/* Puts back a block that was removed.  Returns protect_logins for the cluster's other rules. */
+extern bool mtm_node_rules_restore(void);
 
 /* ---- profile.c ---- */
 

@@ -44,6 +44,7 @@ extern PGDLLEXPORT void mtm_match_main(Datum arg);
 
 PG_FUNCTION_INFO_V1(mtm_mismatches);
 PG_FUNCTION_INFO_V1(mtm_check_nodes);
+PG_FUNCTION_INFO_V1(mtm_hba_restore_requested);
 
 typedef struct Monitor
 {
@@ -52,6 +53,7 @@ typedef struct Monitor
 	uint64		adopt_after_ms;
 	uint64		switch_after_ms;
 	uint32		rebuilds;
+	bool		restore_hba;	/* another node has asked for that */
 	int			n;
 	MtmMismatch mismatches[MAX_MISMATCHES];
 } Monitor;
@@ -339,10 +341,27 @@ check_backup(void)
 }
 
 static void
+check_access_rules(void)
+{
+	bool		restore;
+
+	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
+	restore = monitor->restore_hba;
+	monitor->restore_hba = false;
+	LWLockRelease(monitor->lock);
+	if (restore)
+		mtm_config_restore_hba(LOG);
+	else
+		mtm_config_admit(NULL, LOG);
+}
+
+static void
 check_in_background(void)
 {
 	MtmSurvey	survey;
 
+	if (mtm_db_is_home())
+		check_access_rules();
 	check_rebuilds();
 	if (mtm_db_is_home() && mtm_backups_are_automatic())
 		check_backup();
@@ -476,4 +495,16 @@ mtm_check_nodes(PG_FUNCTION_ARGS)
 				(errmsg("some online nodes were not checked because they are lagging or did not answer")));
 	publish(&survey, true);
 	return mtm_mismatches(fcinfo);
+}
+
+/* A replica trigger, with which "mtm config hba restore" reaches nodes that still have their links but refuse new logins */
+Datum
+mtm_hba_restore_requested(PG_FUNCTION_ARGS)
+{
+	mtm_require_loaded();
+	LWLockAcquire(monitor->lock, LW_EXCLUSIVE);
+	monitor->restore_hba = true;
+	LWLockRelease(monitor->lock);
+	schedule(0);
+	return PointerGetDatum(NULL);
 }

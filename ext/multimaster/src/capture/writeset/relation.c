@@ -52,7 +52,7 @@
 #define LOCAL_LIST			"local_tables"
 
 /* The extension's tables that a synchronous cluster replicates */
-static const char *const shared_tables[] = {"origin_progress", "sequence_positions", "slot_copies", "slot_positions",
+static const char *const shared_tables[] = {"hba_restores", "origin_progress", "sequence_positions", "slot_copies", "slot_positions",
 	"subscription_copies", "subscription_progress"};
 
 typedef struct RelationSlot
