@@ -4,7 +4,8 @@
  *		mtm node rebuild: a node gets a new copy of another one's data, and keeps its
  *		number, address and settings.
  *
- * It first lists what exists only on this server (inventory.c), and refuses to lose it.
+ * It first checks what the copy will need, so that a refusal leaves the members as they are.  It also
+ * lists what exists only on this server (inventory.c), and refuses to lose it.
  * Then, in this order; DIR.rebuild has what is kept, and how far it has come:
  *	 clear		the server ends, the cluster goes on without the node, its number
  *				becomes free, its data goes (all of it, where nothing in it is of use);
@@ -44,17 +45,15 @@
 #include "../standby/run.h"
 #include "../standby/standby.h"
 #include "../standby/standby_options.h"
+#include "../status/problems.h"
 #include "../status/rebuilds.h"
 #include "../status/unreplicated.h"
 #include "inventory.h"
 #include "refresh.h"
 #include "run.h"
 
-#define STOP_TIMEOUT_S		60
-#define START_TIMEOUT_S		60
-#define DROP_TIMEOUT_MS		60000
 #define ENDED_TIMEOUT_MS	10000
-#define ONLINE_TIMEOUT_MS	(3600 * 1000)
+#define ONLINE_TIMEOUT_S	3600	/* without --timeout */
 #define POLL_MS				100
 
 /* ---- what is known ---- */
@@ -313,13 +312,13 @@ check_ended(const struct rebuild *r, const struct primary *p)
 static enum mtm_exit
 leave_cluster(const struct rebuild *r, const struct primary *p)
 {
-	int64_t		deadline = clock_ms() + DROP_TIMEOUT_MS;
+	int64_t		deadline = clock_ms() + r->timeout_s * 1000LL;
 	const char *number = text_format("%d", r->number);
 
 	rebuilds_begin(p->conn, r->number, r->host, atoi(r->port ? r->port : p->port));
 	while (member_value(r, p, "id") != NULL)
 	{
-		PGresult   *result = connection_query(p->conn, "SELECT mtm.drop_node($1::int)", 1, &number, DROP_TIMEOUT_MS);
+		PGresult   *result = connection_query(p->conn, "SELECT mtm.drop_node($1::int)", 1, &number, r->timeout_s * 1000);
 		bool		done = PQresultStatus(result) == PGRES_TUPLES_OK;
 
 		if (!done && (clock_ms() >= deadline || process_interrupted))
@@ -400,7 +399,7 @@ clear(struct rebuild *r, const struct primary *p)
 	}
 	if (there)
 	{
-		rc = standby_stop(&r->s, STOP_TIMEOUT_S);
+		rc = standby_stop(&r->s, r->timeout_s);
 		if (rc != MTM_EXIT_OK && server_end_for_good(r->s.dir, STANDBY_ANSWER_MS))
 			rc = MTM_EXIT_OK;
 	}
@@ -475,7 +474,7 @@ static enum mtm_exit
 finish_joining(struct rebuild *r, const struct primary *p)
 {
 	const char *kind = member_value(r, p, "kind");
-	enum mtm_exit rc = kind ? standby_start(&r->s, NULL, START_TIMEOUT_S) : MTM_EXIT_INTERNAL;
+	enum mtm_exit rc = kind ? standby_start(&r->s, NULL, r->timeout_s) : MTM_EXIT_INTERNAL;
 
 	if (rc != MTM_EXIT_OK || strcmp(kind, "learner") != 0)
 		return rc;
@@ -504,7 +503,7 @@ check_others(const struct rebuild *r, const struct primary *p)
 	return primary_check(&r->s, p);
 }
 
-/* The copy would fail at the damaged page, after this node's data has been given up */
+/* For a source before release 1.9, which has no problem code for that */
 static enum mtm_exit
 check_source_intact(const struct primary *p)
 {
@@ -517,6 +516,36 @@ check_source_intact(const struct primary *p)
 	fail(MTM_EXIT_REFUSED, "node %d has found damaged pages in %s", p->node_id, printable(damaged));
 	hint("Specify another node with --from. If the damage has been repaired, call pg_stat_reset() in those databases or take a new backup, and retry.");
 	return MTM_EXIT_REFUSED;
+}
+
+/* The copy would fail, or inherit the source's trouble, after this node's data has been given up */
+static enum mtm_exit
+check_source(const struct primary *p)
+{
+	struct problems list = {.target = ""};
+	const char *unfit = text_format("node = %d AND (local AND severity = 'outage' OR code IN ('damaged_pages', 'start_obstacle'))", p->node_id);
+	const char *error = problems_available(p->conn, STANDBY_ANSWER_MS) ? problems_read(&list, p->conn, STANDBY_ANSWER_MS, unfit) : NULL;
+
+	if (error != NULL)
+		return fail(MTM_EXIT_CONNECT, "could not read the problems of node %d: %s", p->node_id, error);
+	for (const struct problem *problem = list.first; problem != NULL; problem = problem->next)
+		fail(MTM_EXIT_REFUSED, "node %d cannot be copied because of problem %s: %s", p->node_id, problem->code, printable(problem->text));
+	if (list.first == NULL)
+		return primary_value(p, "SELECT to_regproc('mtm.admit_node')") != NULL ? MTM_EXIT_OK : check_source_intact(p);
+	hint("Specify another node with --from, or first apply the remedy that \"mtm status\" shows.");
+	return MTM_EXIT_REFUSED;
+}
+
+/* Describes the copy that a later step will make, and checks its programs, port and addresses */
+static enum mtm_exit
+plan_copy(const struct rebuild *r, const struct primary *p, struct standby *copy)
+{
+	*copy = r->s;
+	copy->node_host = r->host;
+	copy->port = r->port ? atoi(r->port) : 0;
+	copy->interim_conf = true;
+	copy->tls = false;			/* or it would write a file */
+	return standby_settle(r->inv, copy, p);
 }
 
 static enum mtm_exit
@@ -540,6 +569,7 @@ check_majority(const struct rebuild *r, const struct primary *p)
 static enum mtm_exit
 begin(struct rebuild *r, const struct primary *p)
 {
+	struct standby copy;
 	enum mtm_exit rc = identify(r, p);
 
 	if (rc == MTM_EXIT_OK)
@@ -551,7 +581,9 @@ begin(struct rebuild *r, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = keep_examine(r, p, former_identity(r) != NULL);
 	if (rc == MTM_EXIT_OK)
-		rc = rebuild_preflight(&r->s, p, r->own_rules);
+		rc = plan_copy(r, p, &copy);
+	if (rc == MTM_EXIT_OK)
+		rc = rebuild_preflight(&copy, p, r->own_rules, r->options != NULL);
 	if (rc == MTM_EXIT_OK)
 		rc = check_majority(r, p);
 	if (rc == MTM_EXIT_OK)
@@ -579,7 +611,10 @@ begin(struct rebuild *r, const struct primary *p)
 		hint("If the node was on another machine before, that server cannot rejoin; disable its service.");
 		rc = confirm(r->inv, "Rebuild it?");
 	}
-	if (rc == MTM_EXIT_OK && !keep_settings(r))
+	/* after the consent, because it changes access rules */
+	if (rc == MTM_EXIT_OK)
+		rc = rebuild_check_logins(&copy, p, r->number, r->own_rules);
+	if (rc == MTM_EXIT_OK && (!keep_admit_nodes(r, p) || !keep_settings(r)))
 		rc = MTM_EXIT_CONFIG;
 	r->refresh = r->options != NULL && refresh_possible(r->s.dir, p);
 	return rc == MTM_EXIT_OK ? write_conf(r, "clear") : rc;
@@ -631,7 +666,7 @@ prepare_as_owner(void *arg)
 	sandbox_clear_environment();
 	rc = primary_require_node(&p);
 	if (rc == MTM_EXIT_OK && (r->step == NULL || strcmp(r->step, "settings") != 0))
-		rc = check_source_intact(&p);
+		rc = check_source(&p);
 	if (rc == MTM_EXIT_OK && r->step == NULL)
 		rc = keep_check_directory(r);
 	/* what was left of a rebuild that had ended */
@@ -735,7 +770,7 @@ copy_as_owner(void *arg)
 	}
 	else
 	{
-		(void) standby_stop(&r->s, STOP_TIMEOUT_S);
+		(void) standby_stop(&r->s, r->timeout_s);
 		(void) primary_undo(&r->s, &p, &g);
 	}
 	PQfinish(p.conn);
@@ -770,7 +805,7 @@ copy(struct rebuild *r)
 static enum mtm_exit
 wait_until_online(const struct rebuild *r, const struct primary *p)
 {
-	int64_t		deadline = clock_ms() + ONLINE_TIMEOUT_MS;
+	int64_t		deadline = clock_ms() + (option_given(r->inv, OPT_TIMEOUT) ? r->timeout_s : ONLINE_TIMEOUT_S) * 1000LL;
 	const char *state;
 
 	do
@@ -807,7 +842,7 @@ restore_as_owner(void *arg)
 	process_catch_signals();
 	umask(0077);
 	progress("restarting the server with the original settings of node %d", r->number);
-	rc = standby_stop(&r->s, STOP_TIMEOUT_S);
+	rc = standby_stop(&r->s, r->timeout_s);
 	return rc == MTM_EXIT_OK && !keep_restore_settings(r) ? MTM_EXIT_CONFIG : rc;
 }
 
@@ -818,7 +853,7 @@ start_as_owner(void *arg)
 
 	umask(0077);
 	sandbox_clear_environment();
-	return copy_start_as_before(&r->s, r->options, r->archived || r->s.archive_command != NULL, START_TIMEOUT_S);
+	return copy_start_as_before(&r->s, r->options, r->archived || r->s.archive_command != NULL, r->timeout_s);
 }
 
 static int
@@ -903,6 +938,11 @@ run_node_rebuild(const struct invocation *inv)
 		return rc;
 	r.s.tls = option_given(inv, OPT_TLS);
 	r.s.slot = true;
+	if (option_given(inv, OPT_CERT))
+	{
+		r.s.cert = path_resolved(inv->option[OPT_CERT]);
+		r.s.key = path_resolved(inv->option[OPT_KEY]);
+	}
 	r.s.archive_command = option_text(inv, OPT_ARCHIVE_COMMAND, NULL);
 	r.kept = text_format("%s.rebuild", r.s.dir);
 	rc = make_directory(&r, r.kept);

@@ -48,6 +48,8 @@ extern bool keep_forget(const struct rebuild *r);
 extern enum mtm_exit keep_check_directory(const struct rebuild *r);
 /* Sets options, own_rules and archived, and says what will be kept; changes nothing */
 extern enum mtm_exit keep_examine(struct rebuild *r, const struct primary *p, bool is_node);
+/* Adds to the node's own pg_hba.conf the addresses of nodes that the source has admitted in the meantime */
+extern bool keep_admit_nodes(const struct rebuild *r, const struct primary *p);
 extern bool keep_settings(const struct rebuild *r);
 /* Makes room for the copy; the server is stopped */
 extern bool keep_and_clear(const struct rebuild *r, const struct primary *p);

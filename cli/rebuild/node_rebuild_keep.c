@@ -22,6 +22,7 @@
 
 #include "../base/files.h"
 #include "../server/conf_text.h"
+#include "../server/server_sql.h"
 #include "../standby/archive.h"
 #include "../standby/data_directory.h"
 #include "../status/unreplicated.h"
@@ -191,6 +192,27 @@ static bool
 write_archiving(const struct rebuild *r, const char *path)
 {
 	return archive_replace(r->s.dir, path, r->s.archive_command);
+}
+
+bool
+keep_admit_nodes(const struct rebuild *r, const struct primary *p)
+{
+	const char *path;
+	const char *own;
+	const char *theirs;
+	const char *text;
+
+	if (r->options == NULL)
+		return true;
+	if ((path = own_setting(r, "hba_file")) == NULL)
+		return false;
+	/* as on the other nodes, a read-only file is the administrator's */
+	if ((path = realpath(path, NULL)) == NULL || access(path, W_OK) != 0)
+		return true;
+	if ((own = file_read(path, false)) == NULL || (theirs = primary_file(p, "current_setting('hba_file')")) == NULL)
+		return false;
+	text = hba_text_admit_like(own, theirs);
+	return strcmp(text, own) == 0 || conf_rewrite(path, text);
 }
 
 bool

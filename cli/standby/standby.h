@@ -299,8 +299,10 @@ extern bool standby_restore_user_files(const struct standby *s);
 extern enum mtm_exit standby_preflight(const struct standby *s, const struct primary *p, const char *host);
 /* Does s->pgbin lack libraries that p preloads, or for a node, that its functions need?  Returns the number of complaints. */
 extern int	standby_check_libraries(const struct standby *s, const struct primary *p, bool node);
-/* The checks that apply while the old node still exists; own_rules: it keeps its pg_hba.conf throughout */
-extern enum mtm_exit rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules);
+/* The same while the old node still exists.  own_rules: it keeps its pg_hba.conf throughout; own_settings: it has a configuration. */
+extern enum mtm_exit rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules, bool own_settings);
+/* The rest of those checks: has the other members admit this machine, and tries the connections in both directions */
+extern enum mtm_exit rebuild_check_logins(const struct standby *s, const struct primary *p, int node, bool own_rules);
 
 /* ---- standby_configure.c ---- */
 /* Removes from a new node's configuration what it needed only as a standby */

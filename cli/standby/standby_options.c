@@ -20,6 +20,7 @@
 #include "../base/text.h"
 #include "../server/connection.h"
 #include "../server/sandbox.h"
+#include "../server/server_processes.h"
 
 #define DEFAULT_TIMEOUT_S 60
 #define LONGEST_NAME 63
@@ -340,5 +341,6 @@ standby_settle(const struct invocation *inv, struct standby *s, const struct pri
 		hint("Use --pgbin to specify programs of the same major version.");
 		rc = MTM_EXIT_CONFIG;
 	}
-	return rc == MTM_EXIT_OK ? check_port(s->port) : rc;
+	/* a rebuild asks before it stops its server */
+	return rc == MTM_EXIT_OK && !server_may_run(s->dir) ? check_port(s->port) : rc;
 }

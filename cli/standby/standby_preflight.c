@@ -7,6 +7,9 @@
  * Each obstacle is named with its remedy, all of them in one run.  What cannot be
  * told from here is left to the server, which checks again.
  *
+ * The only change is that the members admit a new node's address, because its login
+ * cannot be tried before that.
+ *
  *-------------------------------------------------------------------------
  */
 #include "standby.h"
@@ -29,14 +32,26 @@
 #include "../base/text.h"
 #include "../server/conf_text.h"
 #include "../server/connection.h"
+#include "../server/server_processes.h"
 
 #define MB (1024 * 1024)
 #define REACH_MS 20000			/* the other side gives up earlier */
 
 /* ---- this machine ---- */
 
+/* In MB: the data that a rebuild is going to remove */
+static long long
+old_data_size(const struct standby *s)
+{
+	const char *argv[] = {"sh", "-c", "cd \"$0\" && du -cms base global 2> /dev/null | tail -n 1", s->dir, NULL};
+	const char *output;
+
+	return process_capture(argv, &output) == 0 ? atoll(output) : 0;
+}
+
+/* "place" is a directory on the disk of s->dir, which a rebuild creates only later */
 static int
-check_space(const struct standby *s, const struct primary *p)
+check_space(const struct standby *s, const struct primary *p, const char *place)
 {
 	const char *size = primary_value(p, "SELECT (pg_tablespace_size('pg_default') + pg_tablespace_size('pg_global')) / 1048576");
 	struct statvfs fs;
@@ -48,10 +63,10 @@ check_space(const struct standby *s, const struct primary *p)
 	/* What "mtm node run" has set aside must leave the node room to work */
 	if (wal != NULL)
 		needed += needed / 2 + atoll(wal);
-	if (statvfs(s->dir, &fs) != 0)
+	if (statvfs(place, &fs) != 0)
 		return 0;
 	available = (long long) fs.f_bavail * (long long) fs.f_frsize / MB;
-	if (available >= needed)
+	if (available >= needed || (available += old_data_size(s)) >= needed)
 		return 0;
 	return complain(text_format("the disk with %s has %lld MB free, but the copy needs %lld MB", s->dir, available, needed),
 					wal ? text_format("Delete the old data in %s.dropped*, or move it to another disk.", s->dir) :
@@ -199,13 +214,12 @@ caller(int listener)
 
 /*
  * Has a member connect to this machine, where nobody answers yet.  Returns the address that
- * it came from; NULL: it did not, and *answer is what it says
+ * it came from; NULL: it did not, and *answer is what it says.  "sql" takes the connection string.
  */
 static const char *
-call_us(PGconn *conn, const char *schema, const char *host, int port, const char **answer)
+call_us(PGconn *conn, const char *sql, const char *host, int port, const char **answer)
 {
 	const char *conninfo = text_format("host=%s port=%d connect_timeout=10", conninfo_value(host), port);
-	const char *sql = text_format("SELECT %s.check_peer($1)", schema);
 	int			listener = port_listen(port);
 	int64_t		deadline = clock_ms() + REACH_MS;
 	const char *from = NULL;
@@ -282,6 +296,7 @@ struct member
 	const char *who;
 	const char *schema;
 	const char *conninfo;		/* with a password that is not shown, or without any */
+	bool		inherits;		/* the new node will have to admit it with the source's pg_hba.conf */
 };
 
 /* Stands for all databases, to find rules and password files that name only the home */
@@ -308,6 +323,8 @@ check_member(const struct standby *s, const struct primary *p, const struct memb
 	bool		has_password = conninfo_option(m->conninfo, "password") != NULL;
 	const char *user = conninfo_option(m->conninfo, "user");
 	const struct passwd *pw = getpwuid(geteuid());
+	const bool	is_node = strcmp(m->schema, "mtm") == 0;
+	const char *sql = text_format("SELECT %s.check_peer($1)", m->schema);
 	const char *answer;
 	const char *from;
 	const char *error;
@@ -325,17 +342,25 @@ check_member(const struct standby *s, const struct primary *p, const struct memb
 	/* often all have one password */
 	if (conn == NULL && user != NULL && strcmp(user, PQuser(p->conn)) == 0 && PQconnectionUsedPassword(p->conn))
 		conn = connection_open(text_format("%s password=%s", conninfo, conninfo_value(PQpass(p->conn))), STANDBY_ANSWER_MS, &error);
-	if (conn == NULL)
+	if (conn == NULL && is_node && primary_value(p, "SELECT to_regproc('mtm.relay_query')") != NULL)
+		sql = text_format("SELECT value FROM mtm.relay_query(%d, 15, '%s', ARRAY[$1], 'SELECT 1')", m->id, sql);
+	else if (conn == NULL)
 		return 0;
-	from = call_us(conn, m->schema, host, s->port, &answer);
+	/* the server that is to be rebuilt still has the port */
+	if (server_may_run(s->dir))
+	{
+		PQfinish(conn);
+		return 0;
+	}
+	from = call_us(conn ? conn : p->conn, sql, host, s->port, &answer);
 	if (from == NULL)
 		bad = complain(text_format("%s cannot reach this machine as %s, port %d: %s", m->who, host, s->port, answer),
 					   "The other nodes must be able to reach the new node at that address. Check --host, "
 					   "--port and any firewall.");
-	else
+	else if (m->inherits)
 		bad = check_rules(p, from, m->id, user ? user : PQuser(p->conn), PQdb(p->conn));
-	if (bad == 0 && strcmp(m->schema, "mtm") == 0 && text_list_has(&p->databases.others, PROBED_DATABASE))
-		bad = check_other_database(m) + check_rules(p, from, m->id, user ? user : PQuser(p->conn), PROBED_DATABASE);
+	if (bad == 0 && is_node && text_list_has(&p->databases.others, PROBED_DATABASE))
+		bad = check_other_database(m) + (m->inherits ? check_rules(p, from, m->id, user ? user : PQuser(p->conn), PROBED_DATABASE) : 0);
 	PQfinish(conn);
 	return bad;
 }
@@ -362,11 +387,30 @@ check_superusers(const struct primary *p, bool erases)
 														"Run ALTER ROLE ... SUPERUSER there. You can take it back when the node has joined.");
 }
 
-static int
-check_cluster(const struct standby *s, const struct primary *p, const char *host)
+/* Has the online nodes add this machine to their rules for nodes.  A failure matters only if a login then fails. */
+static void
+admit_us(const struct primary *p, const char *host, int replaced)
 {
-	PGresult   *result = connection_query(p->conn, "SELECT id, conninfo, kind, state FROM mtm.nodes() ORDER BY id", 0, NULL,
-										  STANDBY_ANSWER_MS);
+	/* behind NAT or with several interfaces, we come from another address than "host" */
+	const char *hosts = text_format("host=%s", conninfo_value(p->client_address ? text_format("%s,%s", host, p->client_address) : host));
+	const char *sql = text_format("SELECT count(*) FROM mtm.nodes() n, mtm.relay_query(n.id, 10, 'SELECT mtm.admit_node($1)', ARRAY[%s], 'SELECT 1')"
+								  " WHERE n.state = 'online' AND n.kind <> 'referee' AND n.id <> %d", sql_literal(p, hosts), replaced);
+	PGresult   *result;
+
+	if (primary_value(p, "SELECT to_regproc('mtm.admit_node')") == NULL)
+		return;
+	result = connection_query(p->conn, sql, 0, NULL, REACH_MS);
+	if (PQresultStatus(result) != PGRES_TUPLES_OK)
+		warning("could not add this machine to the nodes' access rules: %s", result_error(result, p->conn));
+	PQclear(result);
+}
+
+/* "replaced" is the node that is being rebuilt, or 0 */
+static int
+check_cluster(const struct standby *s, const struct primary *p, const char *host, int replaced, bool inherits)
+{
+	PGresult   *result = connection_query(p->conn, text_format("SELECT id, conninfo, kind, state FROM mtm.nodes() WHERE id <> %d ORDER BY id", replaced),
+										  0, NULL, STANDBY_ANSWER_MS);
 	bool		referee = false;
 	bool		lost = false;
 	int			nodes = 0;
@@ -375,6 +419,8 @@ check_cluster(const struct standby *s, const struct primary *p, const char *host
 	if (PQresultStatus(result) != PGRES_TUPLES_OK)
 		bad = complain(text_format("could not read the member list from node %d: %s", p->node_id, result_error(result, p->conn)),
 					   "Copy from another node.");
+	else
+		admit_us(p, host, replaced);
 	for (int i = 0; i < PQntuples(result) && !process_interrupted; i++)
 	{
 		bool		is_referee = strcmp(PQgetvalue(result, i, 2), "referee") == 0;
@@ -382,7 +428,8 @@ check_cluster(const struct standby *s, const struct primary *p, const char *host
 			.id = atoi(PQgetvalue(result, i, 0)),
 			.who = is_referee ? "the referee" : text_format("node %s", PQgetvalue(result, i, 0)),
 			.schema = is_referee ? "referee" : "mtm",
-			.conninfo = PQgetvalue(result, i, 1)
+			.conninfo = PQgetvalue(result, i, 1),
+			.inherits = inherits
 		};
 
 		referee |= is_referee;
@@ -403,22 +450,55 @@ check_cluster(const struct standby *s, const struct primary *p, const char *host
 enum mtm_exit
 standby_preflight(const struct standby *s, const struct primary *p, const char *host)
 {
-	int			bad = check_space(s, p) + standby_check_libraries(s, p, host != NULL) + check_locales(p) + check_user() +
+	int			bad = check_space(s, p, s->dir) + standby_check_libraries(s, p, host != NULL) + check_locales(p) + check_user() +
 		includes_check(s, p);
 
 	if (host != NULL)
-		bad += check_extension(s, p) + check_subscriptions(p) + (check_superusers(p, false) > 0 ? 1 : check_cluster(s, p, host)) + tls_check_new_node(s, p, host);
+		bad += check_extension(s, p) + check_subscriptions(p) + (check_superusers(p, false) > 0 ? 1 : check_cluster(s, p, host, 0, true)) + tls_check_new_node(s, p, host);
 	if (process_interrupted)
 		return fail(MTM_EXIT_TIMEOUT, "interrupted; nothing was created");
 	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 
-enum mtm_exit
-rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules)
+/* The copy's replication login gets a rule of its own on the source, as in hba_file_update() */
+static int
+check_replication_rule(const struct primary *p)
 {
-	int			bad = standby_check_libraries(s, p, false) + check_locales(p) + check_user() + check_subscriptions(p) + check_superusers(p, true);
+	const char *error = primary_value(p, "SELECT format('line %s: %s', line_number, error) FROM pg_hba_file_rules WHERE error IS NOT NULL");
+	const char *probe = text_format("cat > /dev/null; f=$(readlink -f -- %s) && test -w \"$f\" && test -w \"${f%%/*}\"", text_shell_word(p->hba_file));
+	PGresult   *result = connection_query(p->conn, text_format("COPY (SELECT 1) TO PROGRAM %s", sql_literal(p, probe)), 0, NULL, STANDBY_ANSWER_MS);
+
+	if (error == NULL && PQresultStatus(result) != PGRES_COMMAND_OK)
+		error = "the server cannot write the file or its directory";
+	PQclear(result);
+	return error == NULL ? 0 : complain(text_format("the rule for the copy's replication connection cannot be added to %s on node %d: %s",
+													p->hba_file, p->node_id, error), "Fix that, or specify another node with --from.");
+}
+
+enum mtm_exit
+rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules, bool own_settings)
+{
+	int			bad = check_space(s, p, path_exists(s->dir) ? s->dir : text_format("%s.rebuild", s->dir)) +
+		standby_check_libraries(s, p, !own_settings) + check_locales(p) + check_user() + check_extension(s, p) +
+		check_subscriptions(p) + check_superusers(p, true) + check_replication_rule(p);
 
 	if (!own_rules)
 		bad += includes_check(s, p);
+	if (!own_settings)
+		bad += tls_check_new_node(s, p, s->node_host);
+	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+enum mtm_exit
+rebuild_check_logins(const struct standby *s, const struct primary *p, int node, bool own_rules)
+{
+	int			bad;
+
+	/* the members' connection strings can name certificates in the data directory */
+	if (chdir(s->dir) != 0 && errno != ENOENT)
+		return fail(MTM_EXIT_CONFIG, "could not change to directory %s: %s", s->dir, strerror(errno));
+	bad = check_cluster(s, p, s->node_host, node, !own_rules);
+	if (process_interrupted)
+		return fail(MTM_EXIT_TIMEOUT, "interrupted; node %d was not changed", node);
 	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
