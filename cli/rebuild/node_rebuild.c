@@ -503,7 +503,7 @@ check_others(const struct rebuild *r, const struct primary *p)
 	return primary_check(&r->s, p);
 }
 
-/* For a source before release 1.9, which has no problem code for that */
+/* Damage without a problem code of its own: that which a backup has found, and any on a source before release 1.9 */
 static enum mtm_exit
 check_source_intact(const struct primary *p)
 {
@@ -531,21 +531,23 @@ check_source(const struct primary *p)
 	for (const struct problem *problem = list.first; problem != NULL; problem = problem->next)
 		fail(MTM_EXIT_REFUSED, "node %d cannot be copied because of problem %s: %s", p->node_id, problem->code, printable(problem->text));
 	if (list.first == NULL)
-		return primary_value(p, "SELECT to_regproc('mtm.admit_node')") != NULL ? MTM_EXIT_OK : check_source_intact(p);
+		return check_source_intact(p);
 	hint("Specify another node with --from, or first apply the remedy that \"mtm status\" shows.");
 	return MTM_EXIT_REFUSED;
 }
 
-/* Describes the copy that a later step will make, and checks its programs, port and addresses */
+/* The programs, port and logins of the copy that a later step will make */
 static enum mtm_exit
-plan_copy(const struct rebuild *r, const struct primary *p, struct standby *copy)
+check_connections(const struct rebuild *r, const struct primary *p)
 {
-	*copy = r->s;
-	copy->node_host = r->host;
-	copy->port = r->port ? atoi(r->port) : 0;
-	copy->interim_conf = true;
-	copy->tls = false;			/* or it would write a file */
-	return standby_settle(r->inv, copy, p);
+	struct standby copy = r->s;
+	enum mtm_exit rc = server_may_run(r->s.dir) ? MTM_EXIT_OK : check_ended(r, p);
+
+	copy.port = r->port ? atoi(r->port) : 0;
+	copy.tls = false;			/* or standby_settle() would write a file */
+	if (rc == MTM_EXIT_OK)
+		rc = standby_settle(r->inv, &copy, p);
+	return rc == MTM_EXIT_OK ? rebuild_check_logins(&copy, p, r->number, r->own_rules) : rc;
 }
 
 static enum mtm_exit
@@ -569,7 +571,6 @@ check_majority(const struct rebuild *r, const struct primary *p)
 static enum mtm_exit
 begin(struct rebuild *r, const struct primary *p)
 {
-	struct standby copy;
 	enum mtm_exit rc = identify(r, p);
 
 	if (rc == MTM_EXIT_OK)
@@ -580,10 +581,9 @@ begin(struct rebuild *r, const struct primary *p)
 		rc = data_check_tablespaces(r->s.dir, p);
 	if (rc == MTM_EXIT_OK)
 		rc = keep_examine(r, p, former_identity(r) != NULL);
+	r->s.node_host = r->host;
 	if (rc == MTM_EXIT_OK)
-		rc = plan_copy(r, p, &copy);
-	if (rc == MTM_EXIT_OK)
-		rc = rebuild_preflight(&copy, p, r->own_rules, r->options != NULL);
+		rc = rebuild_preflight(&r->s, p, r->own_rules, r->options != NULL);
 	if (rc == MTM_EXIT_OK)
 		rc = check_majority(r, p);
 	if (rc == MTM_EXIT_OK)
@@ -613,7 +613,7 @@ begin(struct rebuild *r, const struct primary *p)
 	}
 	/* after the consent, because it changes access rules */
 	if (rc == MTM_EXIT_OK)
-		rc = rebuild_check_logins(&copy, p, r->number, r->own_rules);
+		rc = check_connections(r, p);
 	if (rc == MTM_EXIT_OK && (!keep_admit_nodes(r, p) || !keep_settings(r)))
 		rc = MTM_EXIT_CONFIG;
 	r->refresh = r->options != NULL && refresh_possible(r->s.dir, p);
