@@ -21,7 +21,7 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
-#include "admin/setup_check/config.h"
+#include "admin/setup_check/match.h"
 #include "base/node/node.h"
 #include "core/base/quorum.h"
 #include "base/peer/peer.h"

@@ -16,8 +16,6 @@
 
 /* Applies outstanding changes and sends all to the online nodes.  Returns false if it must be repeated. */
 extern bool mtm_config_spread(void);
-/* Adds the members, and the hosts of "conninfo" unless it is NULL, to the nodes' rules.  Reports a failure at that level. */
-extern void mtm_config_admit(const char *conninfo, int elevel);
 /* Puts the nodes' and the cluster's rules back into pg_hba.conf.  Reports a failure at that level. */
 extern void mtm_config_restore_hba(int elevel);
 /* Raises an error unless this server can run with the value.  NULL stands for a reset. */

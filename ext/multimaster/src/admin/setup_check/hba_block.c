@@ -122,6 +122,16 @@ edit_file(const char *rules)
 	return edit;
 }
 
+static Edit
+require_edit(const char *rules)
+{
+	const Edit	edit = edit_file(rules);
+
+	if (edit.problem != NULL || edit.old == NULL)
+		refuse(edit.problem);
+	return edit;
+}
+
 char *
 mtm_hba_writable_path(void)
 {
@@ -246,8 +256,6 @@ find_lockout(const Edit *edit, const char *caller)
 	StringInfo	logins = makeStringInfo();
 	List	   *lockout;
 
-	if (edit->problem != NULL)
-		refuse(edit->problem);
 	(void) writable_file();
 	appendStringInfoString(logins, caller ? caller : "");
 	if (mtm_backups_are_automatic() && owner != NULL)
@@ -264,7 +272,7 @@ find_lockout(const Edit *edit, const char *caller)
 void
 mtm_hba_check(const char *rules, const char *caller)
 {
-	const Edit	edit = edit_file(rules);
+	const Edit	edit = require_edit(rules);
 	const char *lockout = find_lockout(&edit, caller);
 
 	if (lockout != NULL)
@@ -316,7 +324,7 @@ mtm_hba_apply(const char *rules, bool protect_logins)
 {
 	if (!mtm_hba_has(rules))
 	{
-		const Edit	edit = edit_file(rules);
+		const Edit	edit = require_edit(rules);
 
 		write_file(&edit, protect_logins);
 	}

@@ -131,6 +131,8 @@ extern void mtm_config_check_caller(void);
 
 /* Does this server's pg_hba.conf lack the cluster's access rules, or have others in their place? */
 extern bool mtm_config_hba_differs(void);
+/* Adds the members, and the hosts of "conninfo" unless it is NULL, to the nodes' rules.  Reports a failure at that level. */
+extern void mtm_config_admit(const char *conninfo, int elevel);
 /* config_validate.c: the max_worker_processes below which the status reports an error, and a change is refused */
 extern int	mtm_min_worker_processes(void);
 
