@@ -190,6 +190,13 @@ all_well('restored', 1, 3, 4);
 mtm_ok('a reset', qw(config hba reset -d), socket_of(1));
 all_well('reset', 1, 3, 4);
 
+put("$top/4/pg_hba.conf", $template);
+server(4, 'reload');
+poll_until(sub { !admits(4, 1) }) or die 'the template is not in force';
+server(1, 'reload');
+follow_remedy(undef, 'login_fails', node => 1, status => [ '-d', socket_of(1) ], exit => undef);
+all_well('only the nodes\' rules', 1, 3, 4);
+
 server(3, 'stop');
 put("$top/3/pg_hba.conf", $template);
 server(3, 'start');

@@ -70,7 +70,7 @@ for my $damage ([ 'the middle of a page', 4000, 'garbage' ], [ 'a page header', 
 	{
 		like(($c->try(2, 'SELECT count(v) FROM ledger'))[1], qr/^XX001/, 'a query finds the damage');
 		poll_until(sub { $c->query(2, 'SELECT sum(checksum_failures) FROM pg_stat_database') > 0 }) or timed_out('it is not counted');
-		mtm_is('from then on the source is refused at once', 6, qr/node 2 has found damaged pages in mydb/, rebuild_from(2));
+		mtm_is('from then on the source is refused at once', 6, qr/node 2 cannot be copied because of problem damaged_pages/, rebuild_from(2));
 	}
 	$c->stop(2);
 	overwrite("$dir{2}/$path", 3 * 8192, substr($good, 3 * 8192, 8192));

@@ -251,7 +251,7 @@ diagnose_changed_settings(Findings *f)
 				psprintf("List the settings with \"mtm config show%1$s\", then run: mtm cluster restart --pending%1$s", f->target);
 	if (mtm_config_hba_differs())
 		mtm_problem(f, "access_rules_differ", MTM_RISK, f->my_id, "The access rules in pg_hba.conf of node %d differ from the cluster's.", f->my_id)->remedy =
-			"Set them again with \"mtm config hba set\", which undoes an edit of the block or names the obstacle.";
+			psprintf("mtm config hba restore%s", f->target);
 	foreach(lc, mtm_config_rejected())
 		if (strcmp(lfirst(lc), MTM_HBA_SETTING) != 0)
 			mtm_problem(f, "setting_rejected", MTM_RISK, f->my_id, "Node %d could not apply the cluster's setting of %s.",

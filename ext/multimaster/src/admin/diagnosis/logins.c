@@ -173,6 +173,7 @@ mtm_diagnose_logins(Findings *f)
 		if (f->members[id].id != 0 && f->members[id].connected && copy[id].failures >= MIN_FAILURES)
 			mtm_problem(f, "login_fails", MTM_ERROR, f->my_id, "Node %d still has its link to node %d, but cannot open a new connection%s",
 						f->my_id, id, f->logged_in ? psprintf(": %s", copy[id].error) : ".")->remedy =
-				"Before you restart any node, fix the password file (mode 0600), certificate, pg_hba.conf or firewall.";
+				psprintf("Before you restart any node, fix the password file (mode 0600), certificate, pg_hba.conf or firewall. "
+						 "If a template has replaced pg_hba.conf: mtm config hba restore%s", f->target);
 	}
 }

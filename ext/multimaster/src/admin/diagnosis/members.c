@@ -253,7 +253,8 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 		problem = mtm_problem(f, "link_rejected", MTM_OUTAGE, m->id, "%s %s, but rejects connections from node %d%s", who,
 							  f->logged_in ? "is reachable" : "is not connected. Its server is running", f->my_id, details);
 		problem->remedy = cause->fault == MTM_LINK_NO_MEMBER ? "It does not recognize this node as a member. Check the status there." :
-			psprintf("Check its server log; after a change of password or address: SELECT mtm.alter_node(%d, '...')", m->id);
+			psprintf("Check its server log. If a template has replaced its pg_hba.conf, run mtm config hba restore on its machine. "
+					 "After a change of password or address: SELECT mtm.alter_node(%d, '...')", m->id);
 	}
 	else
 	{
