@@ -45,7 +45,7 @@ static const struct command hba_commands[] = {
 	},
 	{
 		.name = "restore",
-		.summary = "put the nodes' and the cluster's rules back on all nodes",
+		.summary = "put the access rules back on all nodes",
 		.description =
 		"Use this after a template has replaced pg_hba.conf. It also adds rules for the\n"
 		"present addresses of the members, and works while the nodes cannot log in to\n"
