@@ -66,7 +66,7 @@ mtm_is('and the command', 2, $cause, 'status', '-d', $c->uri(2));
 my $said;
 poll_until(sub { ($said = ($c->command('status', '-d', $c->uri(1)))[1]) =~ $cause });
 like($said, $cause, 'also when it asks another node');
-like($said, qr/after a change of password or address: SELECT mtm.alter_node/, 'which does not blame its connection string');
+like($said, qr/\A(?!.*alter_node).*It retries every second\.\n +if its data is lost: mtm node rebuild 2/s, 'which does not blame its connection string');
 poll_until(sub { http_status($c->http_port(2), '/health') == 200 });
 my $answer = http_get($c->http_port(2), '/');
 is($answer->{status}, 503, 'load balancers leave it out');

@@ -66,9 +66,9 @@ for my $mode ('synchronous', 'eventual')
 		't|{3}|1', 'any user sees the table and the odd node');
 	like(($c->try(2, "SET ROLE clerk; SELECT mtm.record_comparison(now(), 'everything', 'same')"))[1], qr/^42501/, 'but cannot resolve it');
 
-	# Seen from another database, the finding names only its database, and a comparison tells the rest
+	# Seen from another database, the finding names only its database
 	my ($subject, $shown, $remedy) = $c->is_standard
-		? ('database "mydb"', 'database "mydb"', 'mtm cluster verify')
+		? ('database "mydb"', 'database "mydb"', 'mtm cluster repair .*dbname=mydb')
 		: ($NAME, q{<b>it's ""odd""}, 'mtm cluster repair');
 	my ($code, $text) = $c->mtm('status');
 	is($code, 8, 'mtm status fails');

@@ -240,7 +240,12 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 			replace_remedy(f, m);
 		return;
 	}
-	if (cause->cause != MTM_CAUSE_NONE && cause->cause != MTM_CAUSE_COPY)
+	if (cause->cause == MTM_CAUSE_UNSTARTED)
+	{
+		problem = mtm_problem(f, "not_started", MTM_OUTAGE, m->id, "%s is running, but has not joined the others%s", who, details);
+		problem->remedy = "If this persists, fix the cause, which is in its server log. It retries every second.";
+	}
+	else if (cause->cause != MTM_CAUSE_NONE && cause->cause != MTM_CAUSE_COPY)
 	{
 		const char *why = strstr(cause->error, MTM_LINK_DISABLED);
 

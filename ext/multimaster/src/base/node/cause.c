@@ -29,7 +29,8 @@ static const struct
 	[MTM_CAUSE_REPLACED] = {"replaced", MTM_REPLACED_PHRASE},
 	[MTM_CAUSE_PARTED] = {"parted", MTM_PARTED_REASON},
 	[MTM_CAUSE_SET_BACK] = {"set_back", MTM_SET_BACK_PHRASE},
-	[MTM_CAUSE_COPY] = {"copy", MTM_COPIED_PHRASE}
+	[MTM_CAUSE_COPY] = {"copy", MTM_COPIED_PHRASE},
+	[MTM_CAUSE_UNSTARTED] = {"unstarted"}
 };
 
 const char *

@@ -95,7 +95,8 @@ mtm_require_started(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_CANNOT_CONNECT_NOW),
 				 errmsg("this node is not participating in its cluster: %s", mtm_unstarted_why()),
-				 errhint("%s", mtm_unstarted_remedy())));
+				 errhint("%s", mtm_unstarted_remedy()),
+				 mtm_errcause(MTM_CAUSE_UNSTARTED)));
 }
 
 void
