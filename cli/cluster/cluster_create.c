@@ -19,6 +19,7 @@
 #include "../base/files.h"
 #include "../base/process.h"
 #include "../base/text.h"
+#include "../server/cluster_view.h"
 #include "../server/connection.h"
 #include "../server/conninfo.h"
 #include "../status/unreplicated.h"
@@ -480,6 +481,22 @@ apply_choices(const struct invocation *inv, struct creation *c)
 	return rc == MTM_EXIT_OK && c->choices.all_databases ? replicate_all(c) : rc;
 }
 
+/* The nodes would save their access rules in a second or two, but a playbook may replace pg_hba.conf at once. */
+static void
+save_access_rules(const struct creation *c)
+{
+	if (connection_value(c->member[0].db, "SELECT to_regproc('mtm.admit_node')", 0, COMPARE_MS) == NULL)
+		return;
+	for (int id = 1; id <= c->nodes && !c->joined; id++)
+	{
+		PGconn	   *conn = cluster_connect_member(c->member[0].db, id, COMPARE_MS);
+
+		if (conn == NULL || connection_value(conn, "SELECT mtm.admit_node(conninfo) FROM mtm.nodes() WHERE is_self", 0, COMPARE_MS) == NULL)
+			warning("node %d may not have saved its access rules yet", id);
+		PQfinish(conn);
+	}
+}
+
 static void
 tell_success(const struct creation *c)
 {
@@ -575,7 +592,10 @@ create(const struct invocation *inv, struct creation *c)
 	if (rc == MTM_EXIT_OK)
 		rc = apply_choices(inv, c);
 	if (rc == MTM_EXIT_OK)
+	{
+		save_access_rules(c);
 		tell_success(c);
+	}
 	if (rc == MTM_EXIT_OK && c->nodes > 1 && !process_interrupted)
 		report_differences(c);
 	return rc;

@@ -25,6 +25,7 @@
 /* A row lock at the leader would need a login there */
 #define REQUEST_RESTORE "SELECT set_config('multimaster.lock_waits', 'contended', true), mtm.request_hba_restore()"
 #define POLL_MS 200
+#define RELOAD_MS 3000
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
 
 static enum mtm_exit
@@ -241,6 +242,23 @@ reach_for_restore(const struct cluster_view *view, const struct cluster_node *no
 	return conn;
 }
 
+/* A rule above the blocks can still reject the nodes.  The reloads take a moment. */
+static enum mtm_exit
+check_logins(const struct cluster_view *view, int id)
+{
+	PGconn	   *conn = cluster_connect_member(view->conn, id, view->timeout_ms);
+	const char *failure = conn == NULL ? "it does not answer" :
+		connection_wait(conn, "SELECT p.text FROM mtm.restart_obstacle(false) o, LATERAL (SELECT * FROM mtm.problems() WHERE o IS NOT NULL) p"
+						" WHERE code = 'login_fails'", RELOAD_MS);
+
+	PQfinish(conn);
+	if (failure == NULL)
+		return MTM_EXIT_OK;
+	fail(MTM_EXIT_DEGRADED, "the logins of node %d could not be confirmed: %s", id, failure);
+	hint("Check that the block \"mtm cluster\" in each pg_hba.conf has rules, and that no rule above it rejects the nodes.");
+	return MTM_EXIT_DEGRADED;
+}
+
 enum mtm_exit
 run_config_hba_restore(const struct invocation *inv)
 {
@@ -268,6 +286,8 @@ run_config_hba_restore(const struct invocation *inv)
 			rc = MTM_EXIT_DEGRADED;
 		PQfinish(conn);
 	}
+	for (int i = 0; i < view.n && rc == MTM_EXIT_OK; i++)
+		rc = check_logins(&view, view.node[i].id);
 	cluster_close(&view);
 	return rc;
 }

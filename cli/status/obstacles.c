@@ -29,7 +29,7 @@ read_node(struct problems *list, PGconn *conn, int timeout_ms, int id, int kinds
 	const char *error = NULL;
 
 	if (check != NULL)
-		obstacle = connection_value(conn, text_format("SELECT coalesce(%s, %s)", MTM_FILES_OBSTACLE, check), 0, CHECK_MS);
+		obstacle = connection_value(conn, text_format("SELECT coalesce(nullif(%s, ''), %s, '')", check, MTM_FILES_OBSTACLE), 0, CHECK_MS);
 	if (!connection_query_failed() && problems_available(conn, timeout_ms))
 		error = problems_read(list, conn, timeout_ms,
 							  text_format("code IN (''%s%s%s) AND local",

@@ -103,6 +103,7 @@ for my $machine (1 .. 3)
 	server($machine, 'start');
 }
 ends('a cluster', 0, qr/ready/, 1, qw(cluster create), (map { chr(96 + $_) . '=' . remote($_) } 1 .. 3), qw(--standard --yes));
+ok(-s "$top/$_/pg_multimaster/node_rules", "a template may follow at once on machine $_") for 1 .. 3;
 sql(1, 'CREATE TABLE t AS SELECT generate_series(1, 100) AS id');
 
 # --- a lost machine is replaced at a new address ---
@@ -196,6 +197,13 @@ poll_until(sub { !admits(4, 1) }) or die 'the template is not in force';
 server(1, 'reload');
 follow_remedy(undef, 'login_fails', node => 1, status => [ '-d', socket_of(1) ], exit => undef);
 all_well('only the nodes\' rules', 1, 3, 4);
+
+my $good = rules(4);
+put("$top/4/pg_hba.conf", "host all mtmuser $address{3}/32 reject\n$good");
+mtm_is('a rule above the block is no success', 4, qr/logins of node 3 could not be confirmed.*rejects/s, qw(config hba restore -d), socket_of(1));
+put("$top/4/pg_hba.conf", $good);
+server(4, 'reload');
+all_well('without that rule', 1, 3, 4);
 
 server(3, 'stop');
 put("$top/3/pg_hba.conf", $template);

@@ -43,9 +43,17 @@ for my $case (
 	[ q{sed -i '/^shared_preload_libraries/d' postgresql.conf postgresql.auto.conf}, qr/stop replicating: shared_preload_libraries/ ],
 	[ q{echo 'a secret typo' >> postgresql.conf}, qr/not start: .*postgresql.conf, line \d+/ ],
 	[ q{echo 'host all' >> pg_hba.conf}, qr/not start: pg_hba.conf, line \d+/ ],
-	[ q{echo 'port = 1' >> postgresql.auto.conf}, qr/listen on another port/ ])
+	[ q{echo 'port = 1' >> postgresql.auto.conf}, qr/listen on another port/ ],
+	[ q{echo 'wal_keep_segments = 8' >> postgresql.conf}, qr{not start: \S*node3/postgresql.conf, line \d+: unrecognized} ],
+	[ q{echo '# no rules' > pg_hba.conf}, qr/not start: pg_hba.conf has no rules/ ],
+	[ q{echo "hba_file = '/missing'" >> postgresql.conf}, qr{not start: could not read "/missing"} ],
+	[ q{echo 'unix_socket_group = missing' >> postgresql.conf}, qr/not start: group "missing"/ ],
+	[ q{chmod 0 pg_hba.conf}, qr/not start: could not read ".*pg_hba.conf": Permission denied/ ],
+	[ q{chmod 755 .}, qr/not start: its data directory must have mode/, 'chmod 700 .' ],
+	[ q{rmdir pg_snapshots}, qr/not start: could not read "pg_snapshots"/, 'mkdir pg_snapshots' ],
+	[ q{touch standby.signal}, qr/not rejoin, because .* "standby.signal"/, 'rm standby.signal' ])
 {
-	my ($edit, $pattern) = @$case;
+	my ($edit, $pattern, $undo) = @$case;
 
 	shell(3, "tar cf ../good.tar *.conf; $edit");
 	reload(3);
@@ -53,7 +61,7 @@ for my $case (
 	mtm_is('the status', 4, qr/\A(?!.*cluster restart).*would not return after a restart/s, 'status', @sandbox);
 	is($c->query(3, "SET ROLE clerk; SELECT text FROM mtm.problems() WHERE code = 'start_obstacle'"),
 		'After a restart, node 3 would not work with its configuration.', 'an ordinary role sees no details');
-	follow_remedy($c, 'start_obstacle', first => sub { shell(3, 'tar xf ../good.tar') });
+	follow_remedy($c, 'start_obstacle', first => sub { shell(3, $undo // 'tar xf ../good.tar') });
 }
 
 # Without a reload, the commands find it before the background check does.

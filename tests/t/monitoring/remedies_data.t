@@ -64,6 +64,11 @@ like(anyway($c, 2, 'SELECT status_text FROM mtm.status()'), qr/^(?!.*resume).*no
 follow_remedy($c, 'apply_stopped', node => 2);
 $c->everywhere_is("SELECT v FROM ledger WHERE id = $id", 'paid', 'the update is on all nodes');
 
+$path = $c->query(2, "SELECT pg_relation_filepath('ledger')");
+while_stopped("rm $path");
+$c->query(1, "UPDATE ledger SET v = 'lost' WHERE id = 5");
+like(follow_remedy($c, 'apply_stopped', node => 2), qr/online again/, 'a node that has lost a file is rebuilt too');
+
 # --- slots have lost their WAL ---
 
 sub invalidate

@@ -298,8 +298,9 @@ report_disabled(Findings *f, const MtmMemberStatus *m)
 	if (divergence->stopped_at != 0 && mtm_cause_needs_rebuild(m->figures.cause))
 		mtm_problem(f, "apply_stopped", MTM_OUTAGE, m->id, "Node %d is disabled%s. It cannot apply a transaction because it has %s.", m->id, why,
 					m->figures.cause == MTM_CAUSE_WRAPAROUND ? "run out of transaction IDs or multixacts" :
-					m->figures.cause == MTM_CAUSE_DAMAGED_PAGE ? "a damaged page" : "a damaged Raft log")->remedy =
-			replace_remedy(f, m);
+					m->figures.cause == MTM_CAUSE_DAMAGED_PAGE ? "a damaged page or a missing file" : "a damaged Raft log")->remedy =
+			psprintf("%s%s", m->figures.cause != MTM_CAUSE_DAMAGED_PAGE ? "" :
+					 "If you can mount a missing disk or rebuild a damaged index there, mtm node resume --retry-only is enough. ", replace_remedy(f, m));
 	else if (divergence->stopped_at != 0)
 		mtm_problem(f, "apply_stopped", MTM_OUTAGE, m->id, "Node %d is disabled%s. It has stopped at a transaction that it cannot apply.",
 					m->id, why)->remedy =

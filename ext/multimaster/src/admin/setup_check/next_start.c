@@ -12,7 +12,12 @@
  */
 #include "postgres.h"
 
+#include <grp.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include "storage/lwlock.h"
+#include "utils/guc.h"
 
 #include "base/util/util.h"
 #include "config.h"
@@ -70,6 +75,53 @@ mtm_next_start_request(void)
 	set_due(0);
 }
 
+/* The value that the files give a setting, or NULL */
+static const char *
+future_setting(const char *name)
+{
+	return mtm_match_value("SELECT setting FROM pg_file_settings WHERE lower(name) = $1"
+						   " AND NOT EXISTS (SELECT FROM pg_settings s WHERE s.name = $1 AND source = 'command line') ORDER BY seqno DESC LIMIT 1", name);
+}
+
+static const char *
+unreadable(const char *path)
+{
+	return path != NULL && access(path, R_OK) != 0 ? psprintf("not start: could not read \"%s\": %m", path) : NULL;
+}
+
+/* What the postmaster requires of the real data directory and machine, which a trial start does not see */
+static const char *
+file_obstacle(void)
+{
+	/* These are usually empty, and get lost in cleanups */
+	static const char *const directories[] = {"pg_commit_ts", "pg_dynshmem", "pg_logical/mappings", "pg_logical/snapshots",
+	"pg_notify", "pg_replslot", "pg_serial", "pg_snapshots", "pg_tblspc", "pg_twophase"};
+	static const char *const signals[] = {"recovery.conf", "recovery.signal", "standby.signal"};
+	const char *obstacle;
+	const char *group;
+	struct stat st;
+
+	if (stat(".", &st) == 0 && (st.st_mode & (S_IWGRP | S_IRWXO)) != 0)
+		return "not start: its data directory must have mode 0700 or 0750";
+	for (size_t i = 0; i < lengthof(directories); i++)
+	{
+		if ((obstacle = unreadable(directories[i])) != NULL)
+			return obstacle;
+	}
+	for (size_t i = 0; i < lengthof(signals); i++)
+	{
+		if (access(signals[i], F_OK) == 0)
+			return psprintf("not rejoin, because its data directory has a file \"%s\"", signals[i]);
+	}
+	if ((obstacle = unreadable(ConfigFileName)) != NULL || (obstacle = unreadable(HbaFileName)) != NULL ||
+		(obstacle = unreadable(future_setting("hba_file"))) != NULL)
+		return obstacle;
+	group = future_setting("unix_socket_group");
+	if (group != NULL && group[strspn(group, "0123456789")] != '\0' && getgrnam(group) == NULL)
+		return psprintf("not start: group \"%s\" of unix_socket_group does not exist", group);
+	return NULL;
+}
+
 /* Checks now, and publishes the result.  Returns what completes "this node would", or NULL.  Needs a transaction. */
 const char *
 mtm_next_start_check(void)
@@ -79,7 +131,9 @@ mtm_next_start_check(void)
 
 	/* This remains in effect after an error.  A reload during the check replaces it. */
 	set_due(retry_ms);
-	obstacle = mtm_match_value("SELECT o FROM " MTM_FILES_OBSTACLE " o WHERE o IS NOT NULL", NULL);
+	obstacle = file_obstacle();
+	if (obstacle == NULL)
+		obstacle = mtm_match_value("SELECT o FROM " MTM_FILES_OBSTACLE " o WHERE o IS NOT NULL", NULL);
 	if (obstacle == NULL)
 		obstacle = mtm_config_start_obstacle();
 

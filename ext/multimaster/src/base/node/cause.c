@@ -102,7 +102,7 @@ mtm_cause_of_error(const ErrorData *error)
 	static const char *const log_reader[] = {"entries.c", NULL};
 	static const char *const counters[] = {"GetNewTransactionId", "GetNewMultiXactId", NULL};
 
-	if (error->sqlerrcode == ERRCODE_DATA_CORRUPTED && is_among(error->filename, storage))
+	if ((error->sqlerrcode == ERRCODE_DATA_CORRUPTED || error->sqlerrcode == ERRCODE_UNDEFINED_FILE) && is_among(error->filename, storage))
 		return MTM_CAUSE_DAMAGED_PAGE;
 	if (error->sqlerrcode == ERRCODE_DATA_CORRUPTED && is_among(error->filename, log_reader))
 		return MTM_CAUSE_REBUILD;

@@ -22,7 +22,7 @@ typedef enum MtmCause
 	MTM_CAUSE_NONE,
 	MTM_CAUSE_OTHER,			/* the administrator may be able to fix it */
 	MTM_CAUSE_REBUILD,			/* its Raft log or data directory does not fit the cluster's history */
-	MTM_CAUSE_DAMAGED_PAGE,		/* the applier has met a damaged page */
+	MTM_CAUSE_DAMAGED_PAGE,		/* the applier has met a damaged page, or misses a file */
 	MTM_CAUSE_WRAPAROUND,		/* the applier gets no transaction ID or multixact */
 	MTM_CAUSE_REPLACED,			/* another server has been given its ID */
 	MTM_CAUSE_PARTED,			/* it was removed from an asynchronous cluster */
