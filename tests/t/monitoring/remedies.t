@@ -47,7 +47,7 @@ for my $case (
 	[ q{echo 'wal_keep_segments = 8' >> postgresql.conf}, qr{not start: \S*node3/postgresql.conf, line \d+: unrecognized} ],
 	[ q{echo '# no rules' > pg_hba.conf}, qr/not start: pg_hba.conf has no rules/ ],
 	[ q{echo "hba_file = '/missing'" >> postgresql.conf}, qr{not start: could not read "/missing"} ],
-	[ q{echo 'unix_socket_group = missing' >> postgresql.conf}, qr/not start: group "missing"/ ],
+	[ q{echo 'unix_socket_group = missing' >> postgresql.conf}, qr/not start: group "missing"/, q{echo "unix_socket_group = ''" >> postgresql.conf} ],
 	[ q{chmod 0 pg_hba.conf}, qr/not start: could not read ".*pg_hba.conf": Permission denied/ ],
 	[ q{chmod 755 .}, qr/not start: its data directory must have mode/, 'chmod 700 .' ],
 	[ q{rmdir pg_snapshots}, qr/not start: could not read "pg_snapshots"/, 'mkdir pg_snapshots' ],
