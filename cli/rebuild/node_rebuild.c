@@ -85,6 +85,8 @@ write_conf(struct rebuild *r, const char *step)
 		text = text_format("%sown_rules = on\n", text);
 	if (r->archived)
 		text = text_format("%sarchived = on\n", text);
+	if (r->restored)
+		text = text_format("%srestored = on\n", text);
 	if (r->restarted)
 		text = text_format("%srestarted = on\n", text);
 	r->step = step;
@@ -112,6 +114,7 @@ read_conf(struct rebuild *r)
 	r->own_rules = text_line_value(text, "own_rules") != NULL;
 	r->archived = text_line_value(text, "archived") != NULL;
 	r->restarted = text_line_value(text, "restarted") != NULL;
+	r->restored = r->restarted || text_line_value(text, "restored") != NULL;
 	source = text_line_value(text, "source");
 	r->name = text_line_value(text, "name");
 	r->source = source && r->name ? atoi(source) : 0;
@@ -843,7 +846,14 @@ restore_as_owner(void *arg)
 	umask(0077);
 	progress("restarting the server with the original settings of node %d", r->number);
 	rc = standby_stop(&r->s, r->timeout_s);
-	return rc == MTM_EXIT_OK && !keep_restore_settings(r) ? MTM_EXIT_CONFIG : rc;
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (!keep_restore_settings(r))
+		return MTM_EXIT_CONFIG;
+	r->restored = true;
+	rc = write_conf(r, r->step);
+	/* the files may have been edited since the first check */
+	return rc == MTM_EXIT_OK ? keep_check_start(r) : rc;
 }
 
 static int
@@ -908,6 +918,7 @@ settle(struct rebuild *r)
 		rc = (enum mtm_exit) process_as_user(r->s.owner, restore_as_owner, r);
 		if (rc != MTM_EXIT_OK)
 			return rc;
+		r->restored = true;
 		standby_find_configuration(&r->s);
 		if (!is_debians(r, &d))
 			rc = (enum mtm_exit) process_as_user(r->s.owner, start_as_owner, r);

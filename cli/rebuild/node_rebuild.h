@@ -37,6 +37,7 @@ struct rebuild
 	bool		wal_limit;		/* it had no max_slot_wal_keep_size, and gets one for the copy */
 	bool		own_rules;		/* the copy runs with the pg_hba.conf and pg_ident.conf that are in DIR */
 	bool		archived;		/* the node had a WAL archive */
+	bool		restored;		/* settings/ has been put back; from then on the files in DIR count */
 	bool		restarted;		/* with its own settings; from then on it may have a vote */
 };
 
@@ -46,6 +47,8 @@ struct rebuild
 extern bool keep_forget(const struct rebuild *r);
 /* Refuses a DIR.rebuild that mtm did not make */
 extern enum mtm_exit keep_check_directory(const struct rebuild *r);
+/* Refuses a configuration with which the server would not start, or not replicate, as far as that shows without a start */
+extern enum mtm_exit keep_check_start(const struct rebuild *r);
 /* Sets options, own_rules and archived, and says what will be kept; changes nothing */
 extern enum mtm_exit keep_examine(struct rebuild *r, const struct primary *p, bool is_node);
 /* Adds to the node's own pg_hba.conf the addresses of nodes that the source has admitted in the meantime */
@@ -55,6 +58,7 @@ extern bool keep_settings(const struct rebuild *r);
 extern bool keep_and_clear(const struct rebuild *r, const struct primary *p);
 /* Gives the copy the node's TLS settings, since the source's keys are not copied */
 extern bool keep_for_copy(const struct rebuild *r);
+/* Only once, so that a repeated command does not undo corrections */
 extern bool keep_restore_settings(struct rebuild *r);
 /* At the end: hands over saved/, and says what became of archiving */
 extern bool keep_finish(const struct rebuild *r);

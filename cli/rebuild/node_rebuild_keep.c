@@ -118,6 +118,48 @@ examine_settings(struct rebuild *r)
 	return MTM_EXIT_OK;
 }
 
+/* Returns the number of complaints */
+static int
+check_tls_files(const struct rebuild *r)
+{
+	static const char *const names[] = {"ssl_cert_file", "ssl_key_file", "ssl_ca_file", NULL};
+
+	for (const char *const *name = names; *name != NULL; name++)
+	{
+		const char *path = own_setting(r, *name);
+
+		if (path == NULL)
+			return 1;
+		if (path[0] != '\0' && access(path[0] == '/' ? path : in(r->s.dir, path), R_OK) != 0)
+			return complain(text_format("node %d would not start: could not read its %s \"%s\": %s", r->number, *name, path, strerror(errno)),
+							"Provide that file, or correct the node's TLS settings, and retry.");
+	}
+	return 0;
+}
+
+enum mtm_exit
+keep_check_start(const struct rebuild *r)
+{
+	const char *list = own_setting(r, "shared_preload_libraries");
+	const char *search = list ? own_setting(r, "dynamic_library_path") : NULL;
+	const char *ssl = search ? own_setting(r, "ssl") : NULL;
+	const char *first;
+	int			bad = 0;
+
+	if (ssl == NULL)
+		return MTM_EXIT_CONFIG;
+	first = text_format("%.*s", (int) strcspn(list, ","), list);
+	if (strstr(first, "multimaster") == NULL && strstr(first, "bdr") == NULL)
+		bad += complain(text_format("node %d would not replicate: its shared_preload_libraries is \"%s\"", r->number, list),
+						"Make multimaster the first entry, in the node's configuration or the command line in its postmaster.opts, and retry.");
+	if (strcmp(search, "$libdir") == 0)
+		bad += standby_check_library_list(&r->s, list, text_format("node %d", r->number),
+										  "Install them, or remove them from the node's shared_preload_libraries, and retry.");
+	if (strcmp(ssl, "on") == 0)
+		bad += check_tls_files(r);
+	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
 /* The copy joins at one port, and is then restarted with the node's own configuration */
 static enum mtm_exit
 check_port(const struct rebuild *r, const char *port)
@@ -165,6 +207,8 @@ keep_examine(struct rebuild *r, const struct primary *p, bool is_node)
 	if (r->options == NULL)
 		return MTM_EXIT_OK;
 	rc = examine_settings(r);
+	if (rc == MTM_EXIT_OK)
+		rc = keep_check_start(r);
 	return rc == MTM_EXIT_OK ? check_port(r, r->port ? r->port : p->port) : rc;
 }
 
@@ -284,6 +328,18 @@ restore_other_files(const struct rebuild *r)
 	return name != NULL;
 }
 
+/* The copy starts with the node's pg_hba.conf.  If that has failed, the user corrects the file in DIR. */
+static bool
+keep_corrected_rules(const struct rebuild *r)
+{
+	const char *path = in(r->kept, "settings/pg_hba.conf");
+	const char *text = file_read(in(r->s.dir, "pg_hba.conf"), true);
+	struct stat st;
+
+	/* a link is put back as it was; its target was never ours */
+	return text == NULL || lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || conf_rewrite(path, hba_without_our_login(text));
+}
+
 bool
 keep_and_clear(const struct rebuild *r, const struct primary *p)
 {
@@ -298,7 +354,7 @@ keep_and_clear(const struct rebuild *r, const struct primary *p)
 	if (r->options == NULL)
 		return (!original || save_user_files(r)) && (!path_exists(r->s.dir) || standby_clear(&r->s)) &&
 			standby_clear_side(&r->s, STANDBY_CONF);
-	if (!r->refresh && !data_clear(r->s.dir))
+	if ((!original && r->own_rules && !keep_corrected_rules(r)) || (!r->refresh && !data_clear(r->s.dir)))
 		return false;
 	if (!r->own_rules && (!path_remove(in(r->s.dir, "pg_hba.conf")) || !path_remove(in(r->s.dir, "pg_ident.conf"))))
 		return false;
@@ -318,8 +374,8 @@ keep_for_copy(const struct rebuild *r)
 		(tls == NULL || file_append(in(r->s.dir, AUTO_CONF), text_format("\n%s", tls)));
 }
 
-bool
-keep_restore_settings(struct rebuild *r)
+static bool
+restore_files(struct rebuild *r)
 {
 	if (!path_exists(in(r->kept, "settings")))
 	{
@@ -331,7 +387,13 @@ keep_restore_settings(struct rebuild *r)
 		if (!mirror(in(in(r->kept, "settings"), *name), in(r->s.dir, *name)))
 			return false;
 	/* a release before 1.6 began this rebuild, and did not look at archiving */
-	if (!path_exists(in(r->kept, "tls.conf")) && (!restore_other_files(r) || examine_settings(r) != MTM_EXIT_OK))
+	return path_exists(in(r->kept, "tls.conf")) || (restore_other_files(r) && examine_settings(r) == MTM_EXIT_OK);
+}
+
+bool
+keep_restore_settings(struct rebuild *r)
+{
+	if (!r->restored && !restore_files(r))
 		return false;
 	/* once more: --archive-command may differ from that of an interrupted attempt */
 	return (!r->archived && r->s.archive_command == NULL) || write_archiving(r, in(r->s.dir, AUTO_CONF));

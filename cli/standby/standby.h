@@ -299,7 +299,9 @@ extern bool standby_restore_user_files(const struct standby *s);
 extern enum mtm_exit standby_preflight(const struct standby *s, const struct primary *p, const char *host);
 /* Does s->pgbin lack libraries that p preloads, or for a node, that its functions need?  Returns the number of complaints. */
 extern int	standby_check_libraries(const struct standby *s, const struct primary *p, bool node);
-/* The same while the old node still exists.  own_rules: it keeps its pg_hba.conf throughout; own_settings: it has a configuration. */
+/* Likewise for a comma-separated list of the libraries that "who" uses */
+extern int	standby_check_library_list(const struct standby *s, const char *list, const char *who, const char *remedy);
+/* standby_preflight() while the old node still exists.  own_rules: it keeps its pg_hba.conf throughout; own_settings: it has a configuration. */
 extern enum mtm_exit rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules, bool own_settings);
 /* The rest of those checks: has the other members admit this machine, and tries the connections in both directions */
 extern enum mtm_exit rebuild_check_logins(const struct standby *s, const struct primary *p, int node, bool own_rules);
@@ -307,6 +309,8 @@ extern enum mtm_exit rebuild_check_logins(const struct standby *s, const struct 
 /* ---- standby_configure.c ---- */
 /* Removes from a new node's configuration what it needed only as a standby */
 extern bool standby_unconfigure(const struct standby *s);
+/* The text of a pg_hba.conf without the line that standby_configure() adds */
+extern const char *hba_without_our_login(const char *text);
 extern enum mtm_exit standby_configure(const struct standby *s, const struct primary *p);
 /*
  * Where Debian has a configuration for the directory of a new copy: puts it aside unless it

@@ -586,8 +586,8 @@ standby_configure(const struct standby *s, const struct primary *p)
 }
 
 /* Reverses let_us_in(), including lines that the source had for another role */
-static const char *
-without_our_login(const char *text)
+const char *
+hba_without_our_login(const char *text)
 {
 	struct text_buffer rest = {0};
 
@@ -611,7 +611,7 @@ standby_unconfigure(const struct standby *s)
 	struct server_state state;
 
 	if (settings == NULL || rules == NULL || !conf_rewrite(settings_path, conf_without(settings, upstream)) ||
-		!conf_rewrite(rules_path, without_our_login(hba_without(s, rules))))
+		!conf_rewrite(rules_path, hba_without_our_login(hba_without(s, rules))))
 		return false;
 	server_inspect(s->dir, &state);
 	if (state.postmaster != 0)

@@ -96,31 +96,38 @@ has_library(const char *libdir, const char *name)
 }
 
 int
-standby_check_libraries(const struct standby *s, const struct primary *p, bool node)
+standby_check_library_list(const struct standby *s, const char *list, const char *who, const char *remedy)
 {
-	static const char *const sql =
-		"SELECT string_agg(DISTINCT lib, E'\\n') FROM (SELECT trim(both E' \"' FROM x) AS lib"
-		" FROM string_to_table(current_setting('shared_preload_libraries'), ',') x WHERE %s"
-		" UNION ALL SELECT probin FROM pg_proc WHERE probin IS NOT NULL AND %s) l WHERE lib <> ''";
 	const char *libdir = config_value(s, "--pkglibdir");
-	/* elsewhere, names without a directory may be found in places of that machine */
-	const char *text = primary_value(p, text_format(sql, "current_setting('dynamic_library_path') = '$libdir'",
-													node ? "true" : "false"));
 	const char *missing = "";
 
-	for (size_t len, next; libdir != NULL && text != NULL && *text != '\0'; text += next)
+	while (libdir != NULL && list != NULL && *(list += strspn(list, ", \t\"")) != '\0')
 	{
-		const char *name;
+		size_t		len = strcspn(list, ",\"");
+		char	   *name = text_format("%.*s", (int) len, list);
 
-		next = text_line(text, &len);
-		name = text_format("%.*s", (int) len, text);
+		list += len;
+		while (name[len - 1] == ' ' || name[len - 1] == '\t')
+			name[--len] = '\0';
 		if (!has_library(libdir, name))
 			missing = text_format("%s%s%s", missing, missing[0] ? ", " : "", name);
 	}
-	if (missing[0] == '\0')
-		return 0;
-	return complain(text_format("libraries used by the source server are missing from %s: %s", libdir, missing),
-					"Install the same extensions here, for the same PostgreSQL.");
+	return missing[0] == '\0' ? 0 : complain(text_format("libraries used by %s are missing from %s: %s", who, libdir, missing), remedy);
+}
+
+int
+standby_check_libraries(const struct standby *s, const struct primary *p, bool node)
+{
+	static const char *const sql =
+		"SELECT string_agg(DISTINCT lib, ',') FROM (SELECT trim(both E' \"' FROM x) AS lib"
+		" FROM string_to_table(current_setting('shared_preload_libraries'), ',') x WHERE %s"
+		" UNION ALL SELECT probin FROM pg_proc WHERE probin IS NOT NULL AND %s) l WHERE lib <> ''";
+
+	/* elsewhere, names without a directory may be found in places of that machine */
+	const char *list = primary_value(p, text_format(sql, "current_setting('dynamic_library_path') = '$libdir'",
+													node ? "true" : "false"));
+
+	return standby_check_library_list(s, list, "the source server", "Install the same extensions here, for the same PostgreSQL.");
 }
 
 /* The functions of the database want a library of their release or a later one */

@@ -1,4 +1,5 @@
 # A rebuilt node gets nothing bad from its source or its predecessor: neither a damaged page, nor the effect of a wrong clock.
+# What would make the rebuild fail is refused beforehand, or can be corrected afterwards.
 use strict;
 use warnings;
 
@@ -83,7 +84,49 @@ for my $damage ([ 'the middle of a page', 4000, 'garbage' ], [ 'a page header', 
 $c->stop(1);
 my $port = ($c->uri(3) =~ /(port=\d+)/)[0];
 ok(poll_until(sub { $c->query(3, 'SELECT to_replace FROM mtm.problems() WHERE node = 1') =~ /$port/ }), 'the status does not suggest the node that has found damage');
-$c->start(1);
-$c->wait_online;
+
+# --- node 1 is stopped, and would not start with its own configuration ---
+
+sub shell { my ($node, $script) = @_; return run_as_server('sh', '-ec', "cd $dir{$node}; $script"); }
+sub add_line { my ($file, $line) = @_; return shell(1, qq{echo "$line # mistake" >> $file}); }
+sub correct { my ($file) = @_; return shell(1, "sed -i '/# mistake/d' $file"); }
+
+sub refused
+{
+	my ($name, $pattern) = @_;
+	mtm_is($name, 2, $pattern, rebuild_from(3));
+	ok($c->query(3, 'SELECT count(*) FROM mtm.nodes() WHERE id = 1') && !-e "$dir{1}.rebuild", "$name: the node is still a member");
+	return;
+}
+
+sub refused_with
+{
+	my ($line, $pattern) = @_;
+	add_line('postgresql.auto.conf', $line);
+	refused($line, $pattern);
+	return correct('postgresql.auto.conf');
+}
+
+refused_with("shared_preload_libraries = ''", qr/node 1 would not replicate/);
+refused_with("shared_preload_libraries = 'plpgsql, multimaster'", qr/node 1 would not replicate/);
+refused_with("shared_preload_libraries = 'multimaster , plpgsql, absent'", qr/used by node 1 are missing from \S+: absent$/m);
+refused_with('ssl = on', qr/could not read its ssl_cert_file "server.crt"/);
+
+# --- mistakes that only a start reveals ---
+
+add_line('pg_hba.conf', 'host all all 10.0.0.1 md5');
+add_line('postgresql.auto.conf', "unix_socket_group = 'absent'");
+mtm_is('an invalid rule', 2, qr/pg_hba\.conf.*again to resume/s, rebuild_from(3));
+correct('pg_hba.conf');
+mtm_is('its correction is kept, and the last start fails', 2, qr/group "absent" does not exist.*again to resume/s, rebuild_from(3));
+correct('postgresql.auto.conf');
+add_line('postgresql.auto.conf', "shared_preload_libraries = ''");
+mtm_is('a correction that loses the library', 2, qr/node 1 would not replicate/, rebuild_from(3));
+ok(!-e "$dir{1}/postmaster.pid", 'no server runs without it');
+correct('postgresql.auto.conf');
+mtm_ok('the corrected node is rebuilt', rebuild_from(3));
+unlike(slurp("$dir{1}/pg_hba.conf") . slurp("$dir{1}/postgresql.auto.conf"), qr/mistake|mtm_standby/, 'with the corrected files');
+$c->query(1, "UPDATE ledger SET v = 'c' WHERE id = 1");
+$c->everywhere_is('SELECT v FROM ledger WHERE id = 1', 'c', 'it replicates');
 
 done_testing();
