@@ -585,8 +585,9 @@ begin(struct rebuild *r, const struct primary *p)
 	if (rc == MTM_EXIT_OK)
 		rc = keep_examine(r, p, former_identity(r) != NULL);
 	r->s.node_host = r->host;
+	r->refresh = rc == MTM_EXIT_OK && r->options != NULL && refresh_possible(r->s.dir, p);
 	if (rc == MTM_EXIT_OK)
-		rc = rebuild_preflight(&r->s, p, r->own_rules, r->options != NULL);
+		rc = rebuild_preflight(&r->s, p, r->own_rules, r->options != NULL, !r->refresh || !refresh_is_offered(p));
 	if (rc == MTM_EXIT_OK)
 		rc = check_majority(r, p);
 	if (rc == MTM_EXIT_OK)
@@ -619,7 +620,6 @@ begin(struct rebuild *r, const struct primary *p)
 		rc = check_connections(r, p);
 	if (rc == MTM_EXIT_OK && (!keep_admit_nodes(r, p) || !keep_settings(r)))
 		rc = MTM_EXIT_CONFIG;
-	r->refresh = r->options != NULL && refresh_possible(r->s.dir, p);
 	return rc == MTM_EXIT_OK ? write_conf(r, "clear") : rc;
 }
 

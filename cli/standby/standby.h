@@ -302,7 +302,7 @@ extern int	standby_check_libraries(const struct standby *s, const struct primary
 /* Likewise for a comma-separated list of the libraries that "who" uses */
 extern int	standby_check_library_list(const struct standby *s, const char *list, const char *who, const char *remedy);
 /* standby_preflight() while the old node still exists.  own_rules: it keeps its pg_hba.conf throughout; own_settings: it has a configuration. */
-extern enum mtm_exit rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules, bool own_settings);
+extern enum mtm_exit rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules, bool own_settings, bool full_copy);
 /* The rest of those checks: has the other members admit this machine, and tries the connections in both directions */
 extern enum mtm_exit rebuild_check_logins(const struct standby *s, const struct primary *p, int node, bool own_rules);
 

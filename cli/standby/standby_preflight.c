@@ -482,13 +482,37 @@ check_replication_rule(const struct primary *p)
 													p->hba_file, p->node_id, error), "Fix that, or specify another node with --from.");
 }
 
+/*
+ * pg_basebackup fails at any file that the source cannot read.  SQL's file functions would follow links, which it
+ * does not.  The search is limited in time, and finds nothing where GNU find is missing.
+ */
+static int
+check_readable(const struct primary *p)
+{
+	static const char *const search =
+		"timeout 5 find . pg_tblspc/*/PG_%d_* \\( -regex './pg_\\(wal\\|dynshmem\\|notify\\|replslot\\|serial\\|snapshots\\|stat_tmp\\|subtrans\\)'"
+		" -o -name 'pgsql_tmp*' \\) -prune -o \\( -type f -o -type d \\) ! -readable -exec test -e {} \\; -print -quit 2> /dev/null"
+		" | LC_ALL=C tr -c 'A-Za-z0-9 ._/+~#\\n-' '?'";
+	const char *path;
+
+	if (primary_execute(p, "CREATE TEMP TABLE mtm_unreadable (path text)") != MTM_EXIT_OK ||
+		primary_execute(p, text_format("COPY mtm_unreadable FROM PROGRAM %s", sql_literal(p, text_format(search, p->version_num / 10000)))) != MTM_EXIT_OK)
+		return 1;
+	path = primary_value(p, "SELECT current_setting('data_directory') || '/' || regexp_replace(path, '^[.]/', '') FROM mtm_unreadable");
+	(void) primary_execute(p, "DROP TABLE mtm_unreadable");
+	return path == NULL ? 0 : complain(text_format("node %d cannot be copied: its server cannot read %s", p->node_id, path),
+									   "Move that out of the data directory, or make it readable for the server's user.");
+}
+
 enum mtm_exit
-rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules, bool own_settings)
+rebuild_preflight(const struct standby *s, const struct primary *p, bool own_rules, bool own_settings, bool full_copy)
 {
 	int			bad = check_space(s, p, path_exists(s->dir) ? s->dir : text_format("%s.rebuild", s->dir)) +
 		standby_check_libraries(s, p, !own_settings) + check_locales(p) + check_user() + check_extension(s, p) +
 		check_subscriptions(p) + check_superusers(p, true) + check_replication_rule(p);
 
+	if (full_copy)
+		bad += check_readable(p);
 	if (!own_rules)
 		bad += includes_check(s, p);
 	if (!own_settings)

@@ -112,6 +112,16 @@ refused_with("shared_preload_libraries = 'plpgsql, multimaster'", qr/node 1 woul
 refused_with("shared_preload_libraries = 'multimaster , plpgsql, absent'", qr/used by node 1 are missing from \S+: absent$/m);
 refused_with('ssl = on', qr/could not read its ssl_cert_file "server.crt"/);
 
+# --- a file that the source cannot read stops only a full copy; the last one stays for the incremental copies below ---
+
+shell(1, 'mv global/pg_control ..');
+for my $file ('base/1/1259.bak', 'postgresql.conf.bak')
+{
+	shell(3, "rm -f base/1/*.bak; touch $file pg_wal/ignored; chmod 0 $file pg_wal/ignored; ln -sf pg_wal/ignored link");
+	refused("unreadable $file", qr/node 3 cannot be copied: its server cannot read \S+\/node3\/\Q$file\E$/m);
+}
+shell(1, 'mv ../pg_control global');
+
 # --- mistakes that only a start reveals ---
 
 add_line('pg_hba.conf', 'host all all 10.0.0.1 md5');
