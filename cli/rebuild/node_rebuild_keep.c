@@ -18,6 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "../base/files.h"
@@ -175,6 +176,33 @@ check_port(const struct rebuild *r, const char *port)
 	return MTM_EXIT_CONFIG;
 }
 
+/* A pg_wal that is a link or a mount point stays one, so the space in DIR says nothing about it */
+static enum mtm_exit
+check_wal_space(const struct rebuild *r)
+{
+	const char *wal = in(r->s.dir, "pg_wal");
+	const char *needed_mb;
+	long long	available;
+	struct statvfs fs;
+	struct stat dir;
+	struct stat st;
+
+	if (stat(r->s.dir, &dir) != 0 || lstat(wal, &st) != 0 || (!S_ISLNK(st.st_mode) && st.st_dev == dir.st_dev) || statvfs(wal, &fs) != 0)
+		return MTM_EXIT_OK;
+	if ((needed_mb = own_setting(r, "min_wal_size")) == NULL)
+		return MTM_EXIT_CONFIG;
+	available = (long long) fs.f_bavail * (long long) fs.f_frsize;
+	for (const char **name = directory_names(wal); name != NULL && *name != NULL; name++)
+		if (data_is_own(in("pg_wal", *name)) && lstat(in(wal, *name), &st) == 0 && S_ISREG(st.st_mode))
+			available += st.st_size;
+	if (available >> 20 >= atoll(needed_mb))
+		return MTM_EXIT_OK;
+	fail(MTM_EXIT_CONFIG, "the disk with %s has room for %lld MB of WAL, but node %d needs %s MB (min_wal_size)", wal, available >> 20,
+		 r->number, needed_mb);
+	hint("Free some space on that disk, and retry.");
+	return MTM_EXIT_CONFIG;
+}
+
 enum mtm_exit
 keep_examine(struct rebuild *r, const struct primary *p, bool is_node)
 {
@@ -209,6 +237,8 @@ keep_examine(struct rebuild *r, const struct primary *p, bool is_node)
 	rc = examine_settings(r);
 	if (rc == MTM_EXIT_OK)
 		rc = keep_check_start(r);
+	if (rc == MTM_EXIT_OK)
+		rc = check_wal_space(r);
 	return rc == MTM_EXIT_OK ? check_port(r, r->port ? r->port : p->port) : rc;
 }
 

@@ -112,6 +112,11 @@ refused_with("shared_preload_libraries = 'plpgsql, multimaster'", qr/node 1 woul
 refused_with("shared_preload_libraries = 'multimaster , plpgsql, absent'", qr/used by node 1 are missing from \S+: absent$/m);
 refused_with('ssl = on', qr/could not read its ssl_cert_file "server.crt"/);
 
+# --- its WAL is on a disk that is too small ---
+
+shell(1, 'mv pg_wal ../wal; ln -s "$PWD/../wal" pg_wal');
+refused_with("min_wal_size = '2000TB'", qr/pg_wal has room for \d+ MB of WAL, but node 1 needs 2097152000 MB/);
+
 # --- a file that the source cannot read stops only a full copy; the last one stays for the incremental copies below ---
 
 shell(1, 'mv global/pg_control ..');
