@@ -78,6 +78,8 @@ for my $mode ('synchronous', 'eventual')
 	my $json = decode_json(($c->mtm('status', '--json'))[1]);
 	is_deeply([ $json->{health}, $json->{last_equal}, map { $_->{subject} } @{ $json->{differences} } ], [ 'degraded', undef, $subject ], 'as JSON');
 	ok(poll_until(sub { metric(2, 'mtm_unresolved_differences') == 1 }), 'the metric');
+	# The page may not name the database, so a comparison must tell it.
+	$remedy = 'mtm cluster verify' if $c->is_standard;
 	like(page(2), qr/g-degraded"><h1>There are unresolved differences.*$remedy/s, 'the page');
 	unlike(page(2) . $c->query(2, 'SELECT status_text FROM mtm.status()'), qr/secret|it's/, 'which names nothing');
 	is(http_get($c->http_port(2), '/read-write')->{status}, 200, 'the node still gets clients');
