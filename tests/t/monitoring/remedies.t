@@ -64,6 +64,15 @@ for my $case (
 	follow_remedy($c, 'start_obstacle', first => sub { shell(3, $undo // 'tar xf ../good.tar') });
 }
 
+for my $setting (qw(session_preload_libraries local_preload_libraries))
+{
+	shell(3, "echo '$setting = missing' >> postgresql.auto.conf");
+	reload(3);
+	like(await_problem($c, 'start_obstacle', node => 3)->{problem}, qr/would refuse all clients.*missing/, "a missing library in $setting");
+	isnt((psql($c->uri(3), 'SELECT 1'))[0], 0, '... keeps clients out');
+	follow_remedy($c, 'start_obstacle', on => $c->uri(3) . " options=-c$setting=", first => sub { shell(3, 'tar xf ../good.tar') });
+}
+
 # Without a reload, the commands find it before the background check does.
 shell(3, q{echo "shared_preload_libraries = 'multimaster, missing'" >> postgresql.auto.conf});
 all_refuse(qr/node 3 would not start.*missing/s, 2);

@@ -42,7 +42,7 @@ mtm_diagnose_restart(Findings *f)
 	if (!f->logged_in || !has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_SETTINGS))
 		obstacle = "not work with its configuration";
 	mtm_problem(f, "start_obstacle", MTM_RISK, f->my_id, "After a restart, node %d would %s.", f->my_id, obstacle)->remedy =
-		"Do not restart that node. Correct its configuration, then run there: SELECT pg_reload_conf()";
+		"Do not restart that node. Correct its configuration, then reload it with pg_ctl, or run there: SELECT pg_reload_conf()";
 }
 
 /* restart_obstacle(in_place bool) completes "this node would", or returns an empty string */

@@ -22,6 +22,8 @@ extern void mtm_config_restore_hba(int elevel);
 extern void mtm_config_validate(const char *name, const char *value);
 /* Completes "this node would" with what is wrong with its next start, or returns NULL */
 extern const char *mtm_config_start_obstacle(void);
+/* If the setting names libraries that sessions preload, loads them or raises an error */
+extern void mtm_config_try_libraries(const char *name, const char *value);
 /* In the postmaster, after its own checks.  If this is a trial start, tells mtm_config_validate() the resulting settings. */
 extern void mtm_config_report_trial(void);
 

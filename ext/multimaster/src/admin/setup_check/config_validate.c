@@ -99,12 +99,15 @@ refuse(const char *name, const char *cause, const char *hint)
 }
 
 /* A missing library would keep all clients out.  The rules for names are those of PostgreSQL's load_libraries(). */
-static void
-try_libraries(const char *value, bool only_plugins)
+void
+mtm_config_try_libraries(const char *name, const char *value)
 {
+	const bool	only_plugins = strcmp(name, "local_preload_libraries") == 0;
 	List	   *libraries;
 	ListCell   *lc;
 
+	if (!only_plugins && strcmp(name, "session_preload_libraries") != 0)
+		return;
 	if (value == NULL || !SplitDirectoriesString(pstrdup(value), ',', &libraries))
 		return;
 	foreach(lc, libraries)
@@ -337,10 +340,7 @@ mtm_config_validate(const char *name, const char *value)
 	if (value != NULL)
 		(void) set_config_option(name, value, PGC_POSTMASTER, PGC_S_FILE, GUC_ACTION_SET, false, ERROR, false);
 
-	if (strcmp(name, "session_preload_libraries") == 0)
-		try_libraries(value, false);
-	if (strcmp(name, "local_preload_libraries") == 0)
-		try_libraries(value, true);
+	mtm_config_try_libraries(name, value);
 	/* a reload lets some values pass with which the next start fails, as of TLS settings and max_wal_size */
 	if (kind != NULL && (strcmp(kind, "postmaster") == 0 || strcmp(kind, "sighup") == 0))
 		check_next_start(name, value);

@@ -122,6 +122,22 @@ file_obstacle(void)
 	return NULL;
 }
 
+static void
+load_client_libraries(void *unused)
+{
+	mtm_config_try_libraries("session_preload_libraries", future_setting("session_preload_libraries"));
+	mtm_config_try_libraries("local_preload_libraries", future_setting("local_preload_libraries"));
+}
+
+/* The other nodes and the mtm command log in without these libraries, and would not notice. */
+static const char *
+client_obstacle(void)
+{
+	const ErrorData *error = mtm_attempt(load_client_libraries, NULL);
+
+	return error != NULL ? psprintf("refuse all clients, because it cannot preload their libraries: %s", error->message) : NULL;
+}
+
 /* Checks now, and publishes the result.  Returns what completes "this node would", or NULL.  Needs a transaction. */
 const char *
 mtm_next_start_check(void)
@@ -136,6 +152,8 @@ mtm_next_start_check(void)
 		obstacle = mtm_match_value("SELECT o FROM " MTM_FILES_OBSTACLE " o WHERE o IS NOT NULL", NULL);
 	if (obstacle == NULL)
 		obstacle = mtm_config_start_obstacle();
+	if (obstacle == NULL)
+		obstacle = client_obstacle();
 
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	strlcpy(next_start->obstacle, obstacle != NULL ? obstacle : "", sizeof(next_start->obstacle));
