@@ -163,7 +163,9 @@ sub disks
 	if (!$synchronous)
 	{
 		follow_remedy($c, 'disk_full', stays => 1, exit => 4);
-		follow_remedy($c, 'draining', first => sub { shell('rm /mnt/2/many/[1-5]') }, exit => 4);
+		shell('rm /mnt/2/many/[1-5]');
+		await_problem($c, 'disk_low');
+		follow_remedy($c, 'draining', node => 2, exit => 4);
 	}
 	shell('rm -f /mnt/2/many/[1-5]');
 	reports('few inodes', 'disk_low', qr/running out of inodes.* 5 of 100 inodes/);

@@ -393,6 +393,8 @@ diagnose_service(Findings *f, const MtmMemberStatus *m)
 {
 	const char *undrain = psprintf("mtm node undrain %d%s", m->id, f->target);
 
+	/* asynchronous nodes do not tell each other */
+	f->local = mtm_shared->eventual && m->id == f->my_id;
 	if (m->service == MTM_SERVICE_OUT)
 		mtm_problem(f, "out_of_service", MTM_NOTICE, m->id, "Node %d is out of service: proxies send it no clients.", m->id)->remedy = undrain;
 	else if (drains_for_upgrade(f, m))
@@ -400,6 +402,7 @@ diagnose_service(Findings *f, const MtmMemberStatus *m)
 	else if (m->service == MTM_SERVICE_DRAINING)
 		mtm_problem(f, "draining", MTM_NOTICE, m->id, "Node %d is draining. It accepts no new clients.", m->id)->remedy =
 			m->id == f->my_id && mtm_shared->disk_drains ? NULL : undrain;
+	f->local = false;
 	if (m->kind == RAFT_LEARNER)
 		mtm_problem(f, "joining", MTM_NOTICE, m->id, "Node %d is joining the cluster and cannot vote yet.", m->id);
 	if (m->lag_us >= LARGE_LAG_US)
