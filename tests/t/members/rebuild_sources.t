@@ -8,6 +8,7 @@ use lib "$FindBin::Bin/..";
 
 use MtmCluster;
 use MtmCommand;
+use MtmRemedy;
 use MtmServer qw(pg_program run_as_server);
 use MtmVerdict qw(timed_out);
 use Test::More;
@@ -70,7 +71,7 @@ for my $damage ([ 'the middle of a page', 4000, 'garbage' ], [ 'a page header', 
 	if ($offset == 0)
 	{
 		like(($c->try(2, 'SELECT count(v) FROM ledger'))[1], qr/^XX001/, 'a query finds the damage');
-		poll_until(sub { $c->query(2, 'SELECT sum(checksum_failures) FROM pg_stat_database') > 0 }) or timed_out('it is not counted');
+		await_problem($c, 'damaged_pages', ask => 2);
 		mtm_is('from then on the source is refused at once', 6, qr/node 2 cannot be copied because of problem damaged_pages/, rebuild_from(2));
 	}
 	$c->stop(2);
