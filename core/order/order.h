@@ -78,7 +78,7 @@ enum order_verdict
 /* The roster is empty: an entry is stable as soon as it is decided */
 #define ORDER_ALL_STABLE	UINT64_MAX
 
-/* What sessions need for leased reads (README.md, E1 to E7) */
+/* What sessions need for leased reads (README.md, E1 to E8) */
 struct order_lease
 {
 	uint64_t	seat;			/* index at which this node got its seat; 0: it has none */
@@ -231,6 +231,8 @@ extern void order_read(struct order *o, uint64_t ctx, uint64_t now_ms);
  * member can go back to a release without leases.  lease_clock_ms must never run slow; now_ms may.
  */
 extern void order_want_lease(struct order *o, uint32_t lease_ms, uint64_t lease_clock_ms, uint64_t now_ms);
+/* E8: call before each order_flush(), with the last index that is visible on this node */
+extern void order_note_applied(struct order *o, uint64_t index);
 /* E6: the log must be kept from here on, whatever its size; UINT64_MAX: no limit */
 extern uint64_t order_roster_needed_from(const struct order *o);
 /*

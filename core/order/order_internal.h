@@ -242,12 +242,17 @@ struct order_leases
 	uint64_t	term;			/* of the readers' wishes */
 	uint64_t	known;
 	uint64_t	stable;
+	/* E8 */
+	uint64_t	lag_term;		/* in which known may lag behind the commit index; 0: it may not */
+	uint64_t	applied;
+	uint64_t	awaited;		/* clients of other nodes wait for entries up to here */
 	uint32_t	wanted_ms;
 	uint64_t	renewed_ms;		/* when the last answered renewal was asked for */
 	uint64_t	renewed_index;	/* its answer, which may not be committed yet */
 	uint64_t	involved_until_ms;	/* a recent message has asked for a seat, or said that we have one */
 	uint64_t	sent_known;
 	uint64_t	sent_stable;
+	uint64_t	sent_ms;
 	/* when these are due */
 	uint64_t	renew_ms;
 	uint64_t	send_ms;
@@ -374,6 +379,8 @@ extern bool lease_truncated(struct order *o, uint64_t from);
 extern void lease_decided(struct order *o, const struct raft_entry *entry);
 /* Leader: logs a roster with seats again, if at least so many entries follow it */
 extern void lease_repeat(struct order *o, uint64_t distance);
+/* E8, leader: a client of another node waits until this index is stable */
+extern void lease_awaited(struct order *o, uint64_t index);
 extern void lease_renewed(struct order *o, uint64_t asked_ms, uint64_t index);
 extern void lease_receive(struct order *o, uint8_t from, const struct wire_lease *m);
 extern void lease_tick(struct order *o);

@@ -368,6 +368,7 @@ leader_receive_propose(struct order *o, uint8_t from, const struct wire_propose 
 	{
 		case ORDER_TAKEN:
 			leader_note_own(o, from, o->raft.last_index);
+			lease_awaited(o, o->raft.last_index);
 			break;
 		case ORDER_REFUSED:
 			if (o->stopped)

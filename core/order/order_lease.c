@@ -3,7 +3,7 @@
  * order_lease.c
  *		Leased reads: the roster, the known and the stable index, renewal and eviction.
  *
- * README.md explains the rules E1 to E7.
+ * README.md explains the rules E1 to E8.
  *
  * A roster is logged whole, as an empty transaction of the leader with one key for each seat.  The key's
  * "seen", which has no other use once an entry is in the log, holds the seat's state and length.
@@ -21,6 +21,9 @@
 /* E6: a roster keeps the log from being trimmed, so it is repeated after this many election timeouts */
 #define REPEAT_ELECTIONS	10
 #define RENEWALS_PER_LEASE	3
+/* E8: how long news may wait while another node has readers, and while none has */
+#define PROMPT_NEWS_MS		1
+#define LAZY_NEWS_MS		5
 
 /* The simulator breaks one rule at a time, to prove that it would notice */
 #ifdef LEASE_MISTAKES
@@ -68,14 +71,45 @@ advance_stable(struct order *o)
 	raise_to(&l->stable, upto);
 }
 
+/*
+ * E8.  Returns whether the known index may lag.  It first catches up with the commit index once, which
+ * covers all that the other nodes can have shown under an earlier leader, or before we had our seat.
+ */
+static bool
+advance_known(struct order *o)
+{
+	struct order_leases *l = &o->leases;
+	const bool	may_lag = leads(o) && o->decided_term == o->raft.term && l->roster.seat[o->opt.raft.id].state == ORDER_SEAT_HELD;
+	uint64_t	upto = l->applied;
+
+	raise_to(&upto, l->awaited);
+	if (upto > o->raft.commit || !may_lag || (l->lag_term != o->raft.term && !lease_mistake("lag-from-the-start")))
+		upto = o->raft.commit;
+	raise_to(&l->known, upto);
+	l->lag_term = may_lag ? o->raft.term : 0;
+	return may_lag;
+}
+
+void
+order_note_applied(struct order *o, uint64_t index)
+{
+	o->leases.applied = index;
+}
+
+void
+lease_awaited(struct order *o, uint64_t index)
+{
+	raise_to(&o->leases.awaited, index);
+}
+
 static void
 publish(struct order *o)
 {
 	struct order_leases *l = &o->leases;
 	const struct order_seat *seat = &l->roster.seat[o->opt.raft.id];
 	struct order_lease view = {.stable = ORDER_ALL_STABLE,.evicted = l->view.evicted};
+	const bool	may_lag = advance_known(o);
 
-	raise_to(&l->known, o->raft.commit);
 	if (l->roster.n > 0)
 		advance_stable(o);
 	/* E6: the first roster that we see may be the repetition of one that is in force already */
@@ -83,7 +117,8 @@ publish(struct order *o)
 	{
 		view.stable = l->stable;
 		view.known = l->known;
-		if (!lease_mistake("renewal-without-index"))
+		/* a renewal must reveal an eviction, but a leader has decided every roster of earlier terms */
+		if (!may_lag && !lease_mistake("renewal-without-index"))
 			raise_to(&view.known, l->renewed_index);
 	}
 	if (seat->state == ORDER_SEAT_HELD)
@@ -343,6 +378,35 @@ lease_receive(struct order *o, uint8_t from, const struct wire_lease *m)
 	raise_to(&l->stable, m->stable);
 }
 
+/* E8: our own clients may learn of entries above our known index, but those of other nodes may not */
+static uint64_t
+stable_for_others(const struct order *o)
+{
+	const struct order_leases *l = &o->leases;
+
+	return l->stable < l->known || lease_mistake("own-commit-shown-elsewhere") ? l->stable : l->known;
+}
+
+static bool
+has_news(const struct order *o)
+{
+	return o->leases.sent_known != o->leases.known || (leads(o) && o->leases.sent_stable != stable_for_others(o));
+}
+
+/* Leader: may a commit or a strong read on another node be waiting for our next message? */
+static bool
+is_news_awaited(const struct order *o)
+{
+	const struct order_leases *l = &o->leases;
+
+	for (uint8_t id = 1; id <= RAFT_MAX_MEMBERS; id++)
+	{
+		if (id != o->opt.raft.id && (l->roster.seat[id].state != ORDER_SEAT_NONE || o->now_ms < o->leader.receiver[id].eager_until_ms))
+			return true;
+	}
+	return l->sent_stable < l->awaited;
+}
+
 static void
 send_lease(struct order *o, uint8_t to, uint32_t lease_ms)
 {
@@ -351,7 +415,7 @@ send_lease(struct order *o, uint8_t to, uint32_t lease_ms)
 	if (to == o->opt.raft.id || !o->peer[to].up || !wire_knows(o->peer[to].speaks, WIRE_LEASE))
 		return;
 	order_msg_init(o, &m, WIRE_LEASE, to);
-	m.u.lease = (struct wire_lease) {o->raft.term, o->leases.known, o->leases.stable, lease_ms};
+	m.u.lease = (struct wire_lease) {o->raft.term, o->leases.sent_known, o->leases.sent_stable, lease_ms};
 	o->ops.send(o->arg, &m);
 }
 
@@ -365,11 +429,12 @@ lease_flush(struct order *o)
 	if (o->stopped || (leads(o) ? l->roster.n == 0 : l->wanted_ms == 0 && o->now_ms >= l->involved_until_ms) ||
 		!raft_history_confirmed(&o->raft))
 		return;
-	if (o->now_ms < l->send_ms && l->sent_known == l->known && (l->sent_stable == l->stable || !leads(o)))
+	if (o->now_ms < l->send_ms && (!has_news(o) || (leads(o) && o->now_ms < l->sent_ms + LAZY_NEWS_MS && !is_news_awaited(o))))
 		return;
+	l->sent_ms = o->now_ms;
 	l->send_ms = o->now_ms + o->opt.raft.heartbeat_ms / 2;
 	l->sent_known = l->known;
-	l->sent_stable = l->stable;
+	l->sent_stable = stable_for_others(o);
 	if (!leads(o))
 		send_lease(o, o->raft.leader, l->wanted_ms);
 	for (unsigned i = 0; leads(o) && i < o->raft.config.n; i++)
@@ -388,7 +453,17 @@ lease_next_due(const struct order *o)
 	const struct order_leases *l = &o->leases;
 	uint64_t	due = l->wanted_ms != 0 ? l->renew_ms : UINT64_MAX;
 
-	for (uint8_t id = 1; l->roster.n > 0 && leads(o) && id <= RAFT_MAX_MEMBERS; id++)
+	if (l->roster.n == 0 || !leads(o))
+		return due;
+	/* E8: sessions do not wake us when they have committed */
+	if (l->known < o->raft.commit || has_news(o))
+	{
+		const uint64_t news_ms = o->now_ms + (is_news_awaited(o) ? PROMPT_NEWS_MS : LAZY_NEWS_MS);
+
+		if (news_ms < due)
+			due = news_ms;
+	}
+	for (uint8_t id = 1; id <= RAFT_MAX_MEMBERS; id++)
 	{
 		const uint64_t expires_ms = l->reader[id].expires_ms != 0 ? l->reader[id].expires_ms : o->now_ms + 1;
 

@@ -133,6 +133,7 @@ send_reply(struct order *o, const struct order_read_wait *w, bool ok, uint64_t i
 	m.u.read.ctx = w->ctx;
 	m.u.read.ok = ok;
 	m.u.read.index = index;
+	lease_awaited(o, index);
 	if (o->peer[w->from].up)
 		o->ops.send(o->arg, &m);
 }

@@ -6,7 +6,8 @@
  * The oracle knows nothing of rosters.  It keeps the highest index that any client may have been shown,
  * and a read is stale if its snapshot lacks what had been shown when it began.  That must not happen
  * unless the reader's clock has stopped, and even then its transaction must not commit.  When the
- * faults end, with one node possibly dead, all entries must become stable and leases must work again.
+ * faults end, with one node possibly dead, all entries must become stable and leases must work again.  While
+ * only the leader has clients, its reads must not wait for its own commits.
  *
  *	sim_lease [--seeds N] [--first-seed S] [--mutate NAME]
  *
@@ -55,6 +56,7 @@ struct node
 	uint64_t	deaf_until;		/* messages to it are delayed */
 	uint64_t	cut_at;			/* they are slow until then, and then its links close */
 	uint64_t	disk_stalls_until;
+	uint64_t	apply_stalls_until;
 	uint64_t	applied;
 	uint64_t	flushed;
 	uint64_t	barrier;		/* it serves from this index on, as a real node does */
@@ -70,6 +72,7 @@ static struct
 	uint64_t	now;
 	uint8_t		n;
 	bool		writes;
+	uint8_t		writer;			/* the only node that writes; 0: all do */
 	uint64_t	shown;
 	uint64_t	tickets;
 	struct sim_rng rng;
@@ -262,7 +265,7 @@ submit(struct node *n, bool leased, bool stale)
 	};
 	uint8_t		buf[WIRE_TXN_OVERHEAD + WIRE_KEY_MAX_SIZE + sizeof(stale)];
 
-	if (w.writes && order_can_submit(n->order))
+	if (w.writes && (w.writer == 0 || w.writer == n->id) && order_can_submit(n->order))
 		order_submit(n->order, e.txid.number, buf, wire_entry_encode(&e, &key, buf, sizeof(buf)), clock_of(n));
 }
 
@@ -313,6 +316,7 @@ step_worker(struct node *n)
 	order_want_lease(n->order, serves(n) ? n->wanted_ms : 0, now, now);
 	if (n->disk.n_ops > 0 && w.now >= n->disk_stalls_until && chance(600))
 		order_persisted(n->order, sim_disk_synced(&n->disk, n->disk.n_ops), now);
+	order_note_applied(n->order, n->applied);
 	order_flush(n->order, now);
 	if (n->disk.n_ops == 0 && chance(50))
 	{
@@ -336,7 +340,7 @@ step_node(struct node *n)
 		set_links(n, false);
 	if (w.now >= n->paused_until)
 		step_worker(n);
-	while (n->applied < order_decided_index(n->order) && chance(800))
+	while (w.now >= n->apply_stalls_until && n->applied < order_decided_index(n->order) && chance(800))
 		n->applied++;
 	if (!serves(n))
 		return;
@@ -440,7 +444,7 @@ any_fault(void)
 
 	if (w.now < n->paused_until)
 		return;
-	switch (sim_below(&w.rng, 13))
+	switch (sim_below(&w.rng, 15))
 	{
 		case 0:
 			restart(n);
@@ -472,6 +476,12 @@ any_fault(void)
 		case 9:
 			change_members(n, true);
 			break;
+		case 10:
+			n->apply_stalls_until = until;
+			break;
+		case 11:
+			w.writer = order_raft(n->order)->leader * chance(700);
+			break;
 		default:
 			set_links(n, true);
 			break;
@@ -498,6 +508,23 @@ run_for(uint64_t ms, unsigned faults)
 	}
 }
 
+/* E8 */
+static void
+check_sole_writer(struct node *leader, const struct node *dead)
+{
+	w.writer = leader->id;
+	for (int id = 1; id <= w.n; id++)
+		w.node[id].wanted_ms = id == leader->id ? 100 : 0;
+	run_for(SETTLE_MS / 4, 0);
+	leader->apply_stalls_until = w.now + SETTLE_MS / 4;
+	run_for(SETTLE_MS / 4, 0);
+	require(leader->lease.seat != 0 && leader->lease.known <= leader->applied, leader, "its reads wait for its own commits");
+	w.writes = false;
+	run_for(ELECTION_MS, 0);
+	for (struct node *n = &w.node[1]; n <= &w.node[w.n]; n++)
+		require(n == dead || !serves(n) || n->lease.stable + 1 >= leader->applied, n, "the leader's commits do not become stable");
+}
+
 static void
 check_recovery(void)
 {
@@ -510,6 +537,7 @@ check_recovery(void)
 		w.node[id].cut_at = 0;
 	}
 	w.net.opt.slow = 0;
+	w.writer = 0;
 	run_for(SETTLE_MS, 0);
 	set_links(&w.node[dead->id], false);
 	run_for(SETTLE_MS / 2, 0);
@@ -522,6 +550,12 @@ check_recovery(void)
 		run_for(ELECTION_MS, 0);
 		require(n->lease.stable >= applied, n, "entries do not become stable");
 		require(n->last_read + ELECTION_MS >= w.now, n, "it gets no lease");
+	}
+	/* if messages overtake each other, the other nodes have a long queue of proposals to send again */
+	for (struct node *n = &w.node[1]; w.net.opt.ordered && n <= &w.node[w.n]; n++)
+	{
+		if (n != dead && serves(n) && order_raft(n->order)->role == RAFT_LEADER)
+			check_sole_writer(n, dead);
 	}
 	w.writes = false;
 	for (int id = 1; id <= w.n; id++)

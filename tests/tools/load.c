@@ -22,6 +22,7 @@
  *	--answer S				a statement without an answer for S seconds is lost (default 30)
  *	--blocks				append: no transaction is a single statement
  *	--readers N				append: N of each node's clients only read
+ *	--one-writer			append: the clients of all nodes but the first only read
  *	--no-setup				use the tables that are there
  *	--plain					the nodes are stock servers (one, as a control)
  *
@@ -355,7 +356,7 @@ usage(void)
 	for (size_t i = 0; i < sizeof workloads / sizeof *workloads; i++)
 		fprintf(stderr, " %s", workloads[i]->name);
 	die("\noptions: --clients-per-node N, --seconds S, --seed N, --isolation ser|rr|rc, --set STATEMENT, "
-		"--reconnect, --strict, --history FILE, --settle S, --answer S, --blocks, --readers N, --no-setup, --plain");
+		"--reconnect, --strict, --history FILE, --settle S, --answer S, --blocks, --readers N, --one-writer, --no-setup, --plain");
 }
 
 static double
@@ -397,6 +398,7 @@ parse_options(struct load *load, int argc, char **argv)
 		{"answer", required_argument, NULL, 'a'},
 		{"blocks", no_argument, NULL, 'b'},
 		{"readers", required_argument, NULL, 'R'},
+		{"one-writer", no_argument, NULL, 'W'},
 		{"no-setup", no_argument, NULL, 'n'},
 		{"plain", no_argument, NULL, 'p'},
 		{NULL, 0, NULL, 0}
@@ -446,6 +448,9 @@ parse_options(struct load *load, int argc, char **argv)
 				break;
 			case 'b':
 				options->only_blocks = true;
+				break;
+			case 'W':
+				options->one_writer = true;
 				break;
 			case 'R':
 				options->readers = (int) get_number(optarg, 0);

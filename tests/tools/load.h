@@ -93,6 +93,7 @@ struct options
 {
 	int			clients_per_node;
 	int			readers;		/* append: how many of them only read */
+	bool		one_writer;		/* append: only clients of the first node write */
 	double		seconds;
 	uint64_t	seed;
 	const char *isolation;		/* as in SQL */

@@ -86,7 +86,9 @@ start(struct load *load)
 static bool
 only_reads(const struct client *client)
 {
-	return client->place < client->load->options.readers;
+	const struct load *load = client->load;
+
+	return client->place < load->options.readers || (load->options.one_writer && client->number % load->node_count != 0);
 }
 
 static struct append_op

@@ -627,6 +627,7 @@ mtm_database_tick(struct order *order, uint64 now_ms)
 	mtm_writer_tick(order, now_ms);
 	mtm_xid_tick();
 	mtm_read_lease_tick(order, now_ms);
+	order_note_applied(order, mtm_turn_applied());
 	mtm_throttle_tick(order, history.store, now_ms);
 	serve_trials(order, now_ms);
 	mtm_launcher_tick(now_ms);

@@ -1,7 +1,7 @@
 #!/bin/bash
 # The history checker of read_leases.t must find stale reads when read leases omit one of their waits.
 #
-#	lease_mutation.sh MISTAKE		one of the waits of the rules E3 and E5 in core/order/README.md
+#	lease_mutation.sh MISTAKE		one of the waits of the rules E3, E5 and E8 in core/order/README.md
 set -euo pipefail
 
 cd "$(dirname "$0")/../../.."

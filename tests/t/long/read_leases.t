@@ -15,6 +15,7 @@ use MtmCommand;
 use MtmRelease;
 use MtmServer qw(short_tempdir);
 use Test::More;
+use Time::HiRes qw(sleep);
 
 my $mutant = $ENV{MTM_TEST_MUTANT};
 if ($mutant)
@@ -118,7 +119,48 @@ sub check_history
 	return;
 }
 
-check_history('mydb', nodes => 3);
+# Only the leader writes, and its sessions get no processor for a while during their commits
+sub check_stalled_commits
+{
+	my $c = MtmCluster->new(consistency => 'strict-leased', nodes => 3);
+	my $history = short_tempdir() . '/history.json';
+
+	# Each renewal on a follower makes the leader's readers wait
+	$c->query(1, "ALTER DATABASE mydb SET multimaster.read_lease = '5s'");
+	$c->sync;
+	$c->set_leader(1);
+	my $watcher = $c->session(1, setup => ['SET multimaster.read_consistency = local']);
+	my $load = $c->start_load('append', seconds => 900, history => $history, clients_per_node => 4, readers => 2, one_writer => undef);
+	for (1 .. 30)
+	{
+		$c->wait_for_commits(10, 1);
+		poll_until(sub {
+			$worker = $watcher->query("SELECT min(pid) FROM pg_stat_activity WHERE wait_event IN ('MultimasterCommit', 'Extension')"
+				  . " AND backend_type = 'client backend' AND query = 'COMMIT'");
+		}) or timed_out('no session is committing');
+		kill 'STOP', $worker;
+		sleep 0.1;
+		kill 'CONT', $worker;
+	}
+	$load->('end');
+	MtmCluster::load_is_fine($load->(), 'commits stall on the leader');
+	if ($mutant)
+	{
+		my (undef, $text) = MtmCluster::run_program("$FindBin::Bin/../../tools/histcheck", '--realtime', $history);
+		like($text, qr/^G-single-realtime \d+$/m, 'the checker finds stale reads');
+		MtmCluster::history_is_fine($history, 'but snapshots are still consistent');
+	}
+	else
+	{
+		MtmCluster::history_is_fine($history, 'no stale read', '--realtime');
+	}
+	$c->destroy;
+	return;
+}
+
+my $shows_early = ($mutant // '') =~ /own-commit-shown-elsewhere/;
+check_history('mydb', nodes => 3) if !$shows_early;
 check_history('other', referee => 1, all_databases => 1) if !$mutant;
+check_stalled_commits() if !$mutant || $shows_early;
 
 done_testing();

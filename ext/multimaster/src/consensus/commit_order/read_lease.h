@@ -3,7 +3,7 @@
  * read_lease.h
  *		This node's read lease, and which log entries are stable.
  *
- * core/order/README.md has the rules E1 to E7.
+ * core/order/README.md has the rules E1 to E8.
  *
  *-------------------------------------------------------------------------
  */
