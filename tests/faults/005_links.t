@@ -18,6 +18,7 @@ BEGIN
 }
 
 use FaultCluster;
+use IO::Select;
 use MtmCluster;
 use Time::HiRes qw(sleep time);
 
@@ -67,6 +68,25 @@ for my $node ($c->nodes)
 ok($c->wait_online, 'all are online');
 $c->query(3, 'CREATE TABLE after_cuts (a int PRIMARY KEY)');
 $c->everywhere_is('SELECT count(*) FROM after_cuts', '0', 'and the cluster goes on');
+
+# Node 2 does not wait for node 3, which is still online through the leader
+if ($c->is_standard)
+{
+	my $applier = $c->worker_pid(3, 'applier');
+
+	$c->set_leader(1);
+	$c->{net}->cut(@$_) for [ 2, 3 ], [ 3, 2 ];
+	poll_until(sub { $c->query(2, 'SELECT connected FROM mtm.status()') eq '{1,2}' }) or timed_out('node 2 keeps its link');
+	kill 'STOP', $applier;
+	$c->query(2, 'CREATE DATABASE tenant');
+	open my $login, '-|', 'psql', '-XAtc', 'SELECT current_database()', $c->uri(3) . ' dbname=tenant' or die "psql: $!\n";
+	IO::Select->new($login)->can_read(0.5);
+	kill 'CONT', $applier;
+	is(scalar <$login>, "tenant\n", 'a login finds a database that its node had yet to create');
+	close $login;
+	$c->{net}->heal;
+	ok($c->wait_online, 'the link is back');
+}
 
 # --- a host name whose look-up takes as long as nothing else here ---
 

@@ -19,9 +19,11 @@
 #include "storage/proc.h"
 #include "storage/procarray.h"
 #include "utils/acl.h"
+#include "utils/snapmgr.h"
 
 #include "base/compat/proc.h"
 #include "base/peer/peer.h"
+#include "consensus/commit_order/turn.h"
 #include "database_private.h"
 
 /* As long as PostgreSQL waits */
@@ -88,6 +90,12 @@ mtm_db_authentication(const Port *port)
 	const uint64 now_ms = mtm_lease_clock_ms();
 
 	users->node_session_pid[mtm_my_procno] = of_node ? MyProcPid : 0;
+	/* CREATE DATABASE has not waited for this node if the link between the two is broken */
+	if (!of_node && port->database_name[0] != '\0' && mtm_serves() && !OidIsValid(mtm_db_lookup(port->database_name)))
+	{
+		mtm_wait_strong_briefly();
+		InvalidateCatalogSnapshot();
+	}
 	for (Entrance *entrance = users->entrances; !of_node && entrance < users->entrances + N_ENTRANCES; entrance++)
 	{
 		if (now_ms >= pg_atomic_read_u64(&entrance->closed_until_ms) || entrance->database != mtm_db_lookup(port->database_name))

@@ -62,6 +62,8 @@ static const struct config_enum_entry read_consistency_options[] = {
 
 /* So often a wait looks whether it is in vain */
 #define LOOK_MS			100
+/* Less than the timeout of pg_isready */
+#define BRIEF_MS		2000
 
 #define READ_FREE		0
 #define READ_ASKED		1
@@ -246,6 +248,20 @@ void
 mtm_wait_strong(void)
 {
 	(void) wait_strong(never_gives_up);
+}
+
+static bool
+is_brief_wait_over(void)
+{
+	return !mtm_serves() || TimestampDifferenceExceeds(wait_began, mtm_steady_time(), BRIEF_MS);
+}
+
+void
+mtm_wait_strong_briefly(void)
+{
+	wait_began = mtm_steady_time();
+	if (!mtm_shared->eventual)
+		(void) wait_strong(is_brief_wait_over);
 }
 
 static GucSource
