@@ -564,6 +564,9 @@ sub _keep_away
 	return;
 }
 
+# The further node that is away now, or 0
+sub away_node { my ($self) = @_; return $self->{with_further_nodes} && $MtmCompare::before{ $self->{dir} } ? $self->{with_further_nodes}{nodes} : 0; }
+
 # With MTM_TEST_AWAY, before a part of the test that needs all members: compares the further nodes, and removes them
 sub end_absence
 {

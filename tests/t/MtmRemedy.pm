@@ -37,7 +37,7 @@ use MtmCommand ();
 use MtmLogs qw(open_logs);
 use MtmWait;
 
-our @EXPORT = qw(await_problem follow_remedy);
+our @EXPORT = qw(await_problem follow_remedy status_exit_code);
 
 my $mtm = $ENV{MTM} // abs_path(dirname(__FILE__) . '/../../cli/mtm');
 my $SQL = qr/SELECT|ALTER|DROP|REINDEX|ROLLBACK|VACUUM/;
@@ -50,8 +50,13 @@ sub _status
 		@{ $options->{status} // [ '-d', $c->uri($options->{ask} // 1) ] });
 	my $all = (eval { decode_json($json) } // { problems => [] })->{problems};
 
+	# With MTM_TEST_AWAY, the node that is away does not count
+	my $away = defined $c && $c->away_node;
+	$exit = 0 if $away && $exit == 4 && !grep { $_->{severity} ne 'notice' && ($_->{node} // 0) != $away } @$all;
 	return ($exit, [ grep { $_->{code} eq $code && (!$options->{node} || ($_->{node} // 0) == $options->{node}) } @$all ], $all);
 }
+
+sub status_exit_code { my ($c) = @_; return (_status($c, '', {}))[0]; }
 
 # Waits for the problem, and returns it as "mtm status --json" prints it.  Dies if it does not appear.
 sub await_problem
@@ -117,7 +122,7 @@ sub follow_remedy
 	}
 	ok(poll_until(sub { ($exit, $left, $all) = _status($c, $code, \%options); return ($options{stays} || !@$left) && $exit == ($expected // $exit) }),
 		"$code: the problem is gone") or diag("exit code $exit: " . encode_json($all));
-	$c->compare_nodes if defined $c && defined $expected && $expected == 0;
+	$c->compare_nodes if defined $c && defined $expected && $expected == 0 && !$c->away_node;
 	return $output;
 }
 

@@ -244,6 +244,9 @@ $c->everywhere_is('SELECT count(*), sum(v), (SELECT count(*) FROM picture) FROM 
 
 # --- health checks ---
 
+# All nodes must stand still
+$c->end_absence;
+
 my @paths = qw(/health /readiness /read-write /read-only);
 sub health { my ($node) = @_; return join ' ', map { http_status($c->http_port($node), $_) } @paths; }
 sub health_becomes

@@ -131,6 +131,8 @@ $c->kill(3);
 is_refused(3, $fragments{3}[0], 5e6, 'if it has yet to apply a transaction whose fragments are damaged');
 mtm_ok('node 1 is rebuilt', qw(node rebuild 1 --yes --dir), $dir{1}, '--from', $c->uri(3));
 
+# That leader could not send its old entries to a node that is away
+$c->end_absence;
 $c->set_leader(3);
 fill();
 $c->everywhere_is($count, $acknowledged, 'a node that has discarded a part can lead, and no row is lost');

@@ -25,7 +25,7 @@ my %dir = map { $_ => $c->data_directory($_) } $c->nodes;
 sub page { my ($node, $path) = @_; return HTTP::Tiny->new(no_proxy => '127.0.0.1')->get('http://127.0.0.1:' . $c->http_port($node) . $path)->{content}; }
 sub metric { my ($node, $name) = @_; return (page($node, '/metrics') =~ /^$name\{.*\} (\S+)$/m)[0] // 'NaN'; }
 sub metric_is { my ($node, $name, $value) = @_; return ok(poll_until(sub { metric($node, $name) == $value }), "$name is $value on node $node"); }
-sub exit_code { return ($c->command('status', '-d', $c->uri(1)))[0]; }
+sub exit_code { return status_exit_code($c); }
 
 sub restart
 {
@@ -62,7 +62,7 @@ metric_is(2, $_, 0) for qw(mtm_checksum_failures mtm_near_wraparound mtm_minor_v
 my $major = postgres_version();
 my ($real) = $c->query(1, 'SHOW server_version') =~ /([\d.]+)/;
 restart(3, sub { run_as_server('touch', "$dir{3}/other_release") });
-like(await_problem($c, 'minor_versions_differ')->{problem}, qr/: $real on node 1, $real on node 2, $major\.99 on node 3\./, '... with the running versions');
+like(await_problem($c, 'minor_versions_differ')->{problem}, qr/: $real on node 1, $real on node 2, $major\.99 on node 3\b/, '... with the running versions');
 ok(poll_until(sub { exit_code() == 0 }), '... and exits with 0');
 metric_is(1, 'mtm_minor_versions_differ', 1);
 like(page(3, '/metrics'), qr/^mtm_build_info.*postgresql="$major\.99"/m, 'the metrics have the running version');
@@ -89,6 +89,8 @@ restart(3, sub { overwrite("$dir{3}/$path", 3 * 8192 + 7000) });
 like(($c->try(3, 'SELECT count(v) FROM ledger'))[1], qr/^XX001/, 'a query meets a damaged table');
 follow_remedy($c, 'damaged_pages', node => 3);
 $c->everywhere_is('SELECT count(v) FROM ledger', 2000, 'all rows are back');
+
+$c->end_absence;
 
 # --- wraparound, on a node without clients ---
 
