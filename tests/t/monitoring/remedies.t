@@ -51,6 +51,13 @@ for my $case (
 	[ q{chmod 0 pg_hba.conf}, qr/not start: could not read ".*pg_hba.conf": Permission denied/ ],
 	[ q{chmod 755 .}, qr/not start: its data directory must have mode/, 'chmod 700 .' ],
 	[ q{rmdir pg_snapshots}, qr/not start: could not read "pg_snapshots"/, 'mkdir pg_snapshots' ],
+	[ q{touch backup_label}, qr/not rejoin, because .* "backup_label"/, 'rm backup_label' ],
+	[ q{sed -i '/^port\b/d' *.conf}, qr/listen on another port/ ],
+	[ q{printf "logging_collector = on\nlog_directory = '/missing/log'\n" >> postgresql.auto.conf}, qr{not start: could not write to "/missing/log"},
+		q{tar xf ../good.tar; echo 'logging_collector = off' >> postgresql.conf} ],
+	[ q{echo "unix_socket_directories = '/missing'" >> postgresql.auto.conf}, qr{not start: could not write to "/missing"} ],
+	[ q{echo "listen_addresses = '192.0.2.1'" >> postgresql.auto.conf}, qr/not be reachable: listen_addresses/ ],
+	[ q{mkdir ../gone; mv pg_multimaster/log/*.seg ../gone}, qr/not rejoin without a rebuild/, 'mv ../gone/* pg_multimaster/log' ],
 	[ q{touch standby.signal}, qr/not rejoin, because .* "standby.signal"/, 'rm standby.signal' ])
 {
 	my ($edit, $pattern, $undo) = @$case;
@@ -72,6 +79,9 @@ for my $setting (qw(session_preload_libraries local_preload_libraries))
 	isnt((psql($c->uri(3), 'SELECT 1'))[0], 0, '... keeps clients out');
 	follow_remedy($c, 'start_obstacle', on => $c->uri(3) . " options=-c$setting=", first => sub { shell(3, 'tar xf ../good.tar') });
 }
+
+# A rolling restart needs all nodes
+$c->end_absence;
 
 # Without a reload, the commands find it before the background check does.
 shell(3, q{echo "shared_preload_libraries = 'multimaster, missing'" >> postgresql.auto.conf});

@@ -55,7 +55,8 @@
 /* The same as one file for the scratch directory.  TLS is left off if its key's passphrase could need a person. */
 static const char future_file[] =
 	WITH_FUTURE " SELECT string_agg(format(E'%s = ''%s''\\n', name,"
-	"  regexp_replace(CASE WHEN name ~ '^ssl_.*_(file|dir)$' AND setting ~ '^[^/]' THEN current_setting('data_directory') || '/' ELSE '' END"
+	"  regexp_replace(CASE WHEN name ~ '^ssl_.*_(file|dir)$' AND setting ~ '^[^/]' THEN current_setting('data_directory') || '/'"
+	"   WHEN name = 'ssl_passphrase_command' AND setting <> '' THEN 'cd \"$REAL_PGDATA\"; ' ELSE '' END"
 	"   || setting, E'[''\\\\\\\\]', E'\\\\&\\\\&', 'g')), '')"
 	" FROM future WHERE name NOT IN ('data_directory', 'config_file', 'log_line_prefix', 'log_destination')"
 	" AND (name <> 'ssl' OR $4 ~ '^ssl_' AND (current_setting('ssl_passphrase_command') = ''"
@@ -182,7 +183,8 @@ try_startup(const char *const *params)
 	mtm_write_text_file(psprintf("%s/" PG_AUTOCONF_FILENAME, dir), "");	/* or its absence is logged */
 	mtm_write_text_file(psprintf("%s/" REPORT_FILE, dir), "");
 
-	child = OpenPipeStream(psprintf("\"%s\" -C shared_memory_size -D %s -c log_line_prefix= -c lc_messages=C 2>&1", my_exec_path, dir), "r");
+	child = OpenPipeStream(psprintf("REAL_PGDATA=$PWD \"%s\" -C shared_memory_size -D %s -c log_line_prefix= -c lc_messages=C 2>&1",
+									my_exec_path, dir), "r");
 	if (child == NULL)
 		ereport(ERROR, (errmsg("could not execute \"%s\": %m", my_exec_path)));
 	output[fread(output, 1, sizeof(output) - 1, child)] = '\0';

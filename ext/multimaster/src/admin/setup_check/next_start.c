@@ -13,14 +13,20 @@
 #include "postgres.h"
 
 #include <grp.h>
+#include <netdb.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "postmaster/postmaster.h"
 #include "storage/lwlock.h"
+#include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/varlena.h"
 
 #include "base/util/util.h"
 #include "config.h"
+#include "consensus/raft_log/log_reader.h"
 #include "match_private.h"
 #include "start_query.h"
 
@@ -75,18 +81,114 @@ mtm_next_start_request(void)
 	set_due(0);
 }
 
-/* The value that the files give a setting, or NULL */
+/* The value that a setting would have after a restart.  NULL only if its default is. */
 static const char *
 future_setting(const char *name)
 {
-	return mtm_match_value("SELECT setting FROM pg_file_settings WHERE lower(name) = $1"
-						   " AND NOT EXISTS (SELECT FROM pg_settings s WHERE s.name = $1 AND source = 'command line') ORDER BY seqno DESC LIMIT 1", name);
+	return mtm_match_value("SELECT coalesce(CASE source WHEN 'command line' THEN reset_val END,"
+						   " (SELECT f.setting FROM pg_file_settings f WHERE lower(f.name) = $1 ORDER BY seqno DESC LIMIT 1), boot_val)"
+						   " FROM pg_settings WHERE name = $1", name);
 }
 
 static const char *
 unreadable(const char *path)
 {
 	return path != NULL && access(path, R_OK) != 0 ? psprintf("not start: could not read \"%s\": %m", path) : NULL;
+}
+
+/* The server creates a missing directory only if "creates" is set, and never its parent */
+static const char *
+unwritable(const char *setting, const char *path, bool creates)
+{
+	char		parent[MAXPGPATH];
+
+	if (access(path, W_OK | X_OK) == 0)
+		return NULL;
+	strlcpy(parent, path, sizeof(parent));
+	canonicalize_path(parent);
+	get_parent_directory(parent);
+	if (creates && errno == ENOENT && access(parent[0] != '\0' ? parent : ".", W_OK | X_OK) == 0)
+		return NULL;
+	return psprintf("not start: could not write to \"%s\" of %s: %m", path, setting);
+}
+
+static const char *
+directory_obstacle(void)
+{
+	List	   *directories;
+	ListCell   *lc;
+	const char *obstacle = NULL;
+	bool		collects;
+
+	if (parse_bool(future_setting("logging_collector"), &collects) && collects)
+		obstacle = unwritable("log_directory", future_setting("log_directory"), true);
+	if (!SplitDirectoriesString(pstrdup(future_setting("unix_socket_directories")), ',', &directories))
+		return "not start: unix_socket_directories is not a valid list";
+	foreach(lc, directories)
+	{
+		/* abstract sockets have no file */
+		if (obstacle == NULL && *(const char *) lfirst(lc) != '@')
+			obstacle = unwritable("unix_socket_directories", lfirst(lc), false);
+	}
+	return obstacle;
+}
+
+static bool
+can_listen(const char *host)
+{
+	const struct addrinfo hint = {.ai_flags = AI_PASSIVE,.ai_socktype = SOCK_STREAM};
+	struct addrinfo *addresses;
+	bool		can = false;
+
+	if (getaddrinfo(strcmp(host, "*") == 0 ? NULL : host, "0", &hint, &addresses) != 0)
+		return false;
+	for (const struct addrinfo *a = addresses; a != NULL && !can; a = a->ai_next)
+	{
+		const int	sock = socket(a->ai_family, SOCK_STREAM, 0);
+
+		can = sock >= 0 && bind(sock, a->ai_addr, a->ai_addrlen) == 0;
+		if (sock >= 0)
+			close(sock);
+	}
+	freeaddrinfo(addresses);
+	return can;
+}
+
+/* Like the postmaster, this is content with one usable address.  An unchanged list has worked before. */
+static const char *
+listen_obstacle(void)
+{
+	const char *future = future_setting("listen_addresses");
+	List	   *hosts;
+	ListCell   *lc;
+
+	if (strcmp(future, ListenAddresses) == 0)
+		return NULL;
+	if (SplitGUCList(pstrdup(future), ',', &hosts))
+	{
+		foreach(lc, hosts)
+		{
+			if (can_listen(lfirst(lc)))
+				return NULL;
+		}
+	}
+	return psprintf("not be reachable: listen_addresses = '%s' has no address of its machine", future);
+}
+
+/* The worker keeps its files open, and would not notice that they have been deleted */
+static const char *
+log_obstacle(void)
+{
+	struct log_error error;
+	struct log_reader *reader;
+	uint64		first = 0;
+
+	if (mtm_shared->eventual || !mtm_serves())
+		return NULL;
+	if ((reader = log_reader_open(MTM_LOG_DIRECTORY, mtm_shared->cluster, &error)) != NULL)
+		first = log_reader_first(reader);
+	log_reader_close(reader);
+	return first == 0 ? "not rejoin without a rebuild, because the files in \"" MTM_LOG_DIRECTORY "\" are gone" : NULL;
 }
 
 /* What the postmaster requires of the real data directory and machine, which a trial start does not see */
@@ -96,7 +198,7 @@ file_obstacle(void)
 	/* These are usually empty, and get lost in cleanups */
 	static const char *const directories[] = {"pg_commit_ts", "pg_dynshmem", "pg_logical/mappings", "pg_logical/snapshots",
 	"pg_notify", "pg_replslot", "pg_serial", "pg_snapshots", "pg_tblspc", "pg_twophase"};
-	static const char *const signals[] = {"recovery.conf", "recovery.signal", "standby.signal"};
+	static const char *const signals[] = {"backup_label", "recovery.conf", "recovery.signal", "standby.signal"};
 	const char *obstacle;
 	const char *group;
 	struct stat st;
@@ -119,7 +221,9 @@ file_obstacle(void)
 	group = future_setting("unix_socket_group");
 	if (group != NULL && group[strspn(group, "0123456789")] != '\0' && getgrnam(group) == NULL)
 		return psprintf("not start: group \"%s\" of unix_socket_group does not exist", group);
-	return NULL;
+	if ((obstacle = directory_obstacle()) != NULL || (obstacle = listen_obstacle()) != NULL)
+		return obstacle;
+	return log_obstacle();
 }
 
 static void
