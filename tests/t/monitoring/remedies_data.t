@@ -31,6 +31,9 @@ CREATE TABLE ledger (id int PRIMARY KEY, v text) WITH (autovacuum_enabled = off)
 INSERT INTO ledger SELECT i, md5(i::text) FROM generate_series(1, 2000) i;
 SQL
 
+# A quarantine cannot end without all nodes
+$c->end_absence;
+
 # --- a node lacks a row ---
 
 lose_rows($c, 'ledger', 'id = 1', 2);
@@ -49,6 +52,10 @@ lose_rows($c, 'ledger', 'id = 4', 1, 3);
 $c->query(2, "UPDATE ledger SET v = 'paid' WHERE id = 4");
 await_problem($c, 'quarantined', node => 2);
 $c->sync(1, 3);
+$c->stop(3);
+ok(poll_until(sub { ($c->command('status', '-d', $c->uri(2)))[1] =~ /First bring back or drop node 3/ }), 'the remedy names a node that is down');
+$c->start(3);
+$c->wait_online(1, 3) or timed_out('node 3 is not back');
 is(($c->command(qw(node resume 2 -d), $c->uri(1)))[0], 8, 'the nodes are equal again, but have overwritten a row');
 follow_remedy($c, 'unacknowledged_differences');
 
@@ -68,6 +75,14 @@ $path = $c->query(2, "SELECT pg_relation_filepath('ledger')");
 while_stopped("rm $path");
 $c->query(1, "UPDATE ledger SET v = 'lost' WHERE id = 5");
 like(follow_remedy($c, 'apply_stopped', node => 2), qr/online again/, 'a node that has lost a file is rebuilt too');
+
+# A page of zeros has no wrong checksum
+$c->query(1, 'CREATE INDEX ledger_v ON ledger (v)');
+$path = $c->query(2, "SELECT pg_relation_filepath('ledger_v')");
+while_stopped("dd if=/dev/zero of=$path bs=8192 seek=1 count=1 conv=notrunc status=none");
+$c->query(1, "INSERT INTO ledger VALUES (0, '')");
+like(await_problem($c, 'apply_stopped', node => 2)->{remedy}, qr/mtm node rebuild 2/, 'a damaged index does not lead to a quarantine');
+follow_remedy($c, 'apply_stopped', node => 2);
 
 # --- slots have lost their WAL ---
 

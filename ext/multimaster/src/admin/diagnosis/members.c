@@ -279,6 +279,18 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 		problem->to_replace = mtm_rebuild_command(f, m);
 }
 
+/* A quarantine ends only by a comparison with all other nodes */
+static const char *
+absent_nodes_first(const Findings *f)
+{
+	for (int id = 1; id <= MTM_MAX_NODES; id++)
+	{
+		if (f->members[id].id != 0 && !f->members[id].referee && !f->members[id].connected && id != f->my_id)
+			return psprintf("First bring back or drop node %d, because all nodes must be compared. ", id);
+	}
+	return "";
+}
+
 static void
 report_disabled(Findings *f, const MtmMemberStatus *m)
 {
@@ -304,15 +316,16 @@ report_disabled(Findings *f, const MtmMemberStatus *m)
 	else if (divergence->stopped_at != 0)
 		mtm_problem(f, "apply_stopped", MTM_OUTAGE, m->id, "Node %d is disabled%s. It has stopped at a transaction that it cannot apply.",
 					m->id, why)->remedy =
-			psprintf("%s, then run: mtm node resume %d%s", why[0] ? "Fix the cause if you can" : ask_there(m->id), m->id, f->target);
+			psprintf("After pg_resetwal, only a rebuild helps. %s, then run: mtm node resume %d%s",
+					 why[0] ? "Fix the cause if you can" : ask_there(m->id), m->id, f->target);
 	else if (divergence->quarantined)
 		mtm_problem(f, "quarantined", MTM_OUTAGE, m->id,
 					"Node %d is disabled%s. It is quarantined because its data might differ from that of the other nodes.",
 					m->id, why)->remedy =
 			m->figures.has_damaged_pages ? replace_remedy(f, m) :
-			psprintf("Review the other nodes' mtm.differences, and call mtm.acknowledge_differences() there. "
+			psprintf("%sReview the other nodes' mtm.differences, and call mtm.acknowledge_differences() there. "
 					 "Repair its rows with \"mtm cluster repair%s\"%s, then run: mtm node resume %d%s",
-					 f->target, mtm_db_count() > 0 ? " in each database that differs" : "", m->id, f->target);
+					 absent_nodes_first(f), f->target, mtm_db_count() > 0 ? " in each database that differs" : "", m->id, f->target);
 	else
 		(void) report_cause(f, m, m->figures.cause, why);
 }

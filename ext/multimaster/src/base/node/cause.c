@@ -99,10 +99,14 @@ MtmCause
 mtm_cause_of_error(const ErrorData *error)
 {
 	static const char *const storage[] = {"bufmgr.c", "bufpage.c", "md.c", "heapam.c", "heapam_handler.c", "heaptoast.c", "toast_compression.c", NULL};
+	static const char *const raising[] = {"pl_exec.c", NULL};
 	static const char *const log_reader[] = {"entries.c", NULL};
 	static const char *const counters[] = {"GetNewTransactionId", "GetNewMultiXactId", NULL};
 
 	if ((error->sqlerrcode == ERRCODE_DATA_CORRUPTED || error->sqlerrcode == ERRCODE_UNDEFINED_FILE) && is_among(error->filename, storage))
+		return MTM_CAUSE_DAMAGED_PAGE;
+	/* the code of any access method, but not RAISE */
+	if (error->sqlerrcode == ERRCODE_INDEX_CORRUPTED && !is_among(error->filename, raising))
 		return MTM_CAUSE_DAMAGED_PAGE;
 	if (error->sqlerrcode == ERRCODE_DATA_CORRUPTED && is_among(error->filename, log_reader))
 		return MTM_CAUSE_REBUILD;
