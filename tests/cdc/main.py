@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Runs change capture and migration tools through two failures of a stock server and of a cluster.  See README.md."""
 
 import argparse

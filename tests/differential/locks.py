@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Compares the table locks that DDL holds on other nodes with those of a stock server.  The output is TAP."""
 
 import argparse

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Runs generated histories against a cluster and a stock server, and shrinks those that fail."""
 
 import argparse

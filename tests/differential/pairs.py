@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Runs a statement beside an open transaction, both on the writer, and compares with a stock server who waits and who fails.
 
 The output is TAP.  pair_statements.py has the statements, and the differences that are allowed.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Checks that the tester notices planted faults and shrinks them.  The output is TAP.
 
 Faults are planted with the action "local", which the stock server does not run.

@@ -83,6 +83,11 @@ def prepare(jobs: list[Job], cleanup: contextlib.ExitStack) -> dict[tuple[str, .
     environment = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "MAKELEVEL", "MFLAGS")}
     sections = sorted({section for job in jobs for section in job.entry.needed("apt:")})
     Build(TOP, environment).call("scripts/install-packages.sh", "test", *sections)
+    if any("psycopg2" in job.entry.needs for job in jobs):
+        python = subprocess.run([TESTS / "versions/python.sh"], stdout=subprocess.PIPE, text=True, check=False)
+        if python.returncode != 0:
+            raise SystemExit(1)
+        environment["PATH"] = f"{python.stdout.strip()}:{environment['PATH']}"
 
     data = environment.setdefault("MTM_TEST_DIR", data_directory())
     # What initdb makes, for copies of it; see tools/initdb.

@@ -10,7 +10,7 @@ from pathlib import Path
 TESTS = Path(__file__).resolve().parent.parent
 MANIFEST = TESTS / "manifest"
 TIERS = ("check", "full", "release", "soak")
-NEEDS = re.compile(r"cpu|idle|installed|root|alone|serial|upgrade-to-\d+|apt:\w+")
+NEEDS = re.compile(r"cpu|idle|installed|root|alone|serial|psycopg2|upgrade-to-\d+|apt:\w+")
 TEST_FILE = re.compile(r".*\.t|unit/test_\w+\.c|fuzz/fuzz_\w+\.c|sim/sim_[a-z0-9]+\.c|\w+/\w+\.pl")
 SCRIPT = re.compile(r".*\.(py|sh)")
 

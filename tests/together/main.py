@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Runs all features of a standard cluster at once, under faults.  The output is TAP.  See README.md."""
 
 import argparse

@@ -1,4 +1,4 @@
-#!/usr/bin/python3 -B
+#!/usr/bin/env -S python3 -B
 """Shows that the checks can fail, by damaging a stock server behind the clients' back.  The output is TAP."""
 
 import contextlib
