@@ -10,7 +10,7 @@ mandir ?= $(prefix)/share/man
 bashcompletiondir ?= $(prefix)/share/bash-completion/completions
 zshcompletiondir ?= $(prefix)/share/zsh/site-functions
 
-CLI_CFLAGS = -std=gnu11 -D_GNU_SOURCE -Wall -Wextra -Werror -Wmissing-prototypes -Wpointer-arith -Wshadow \
+CLI_CFLAGS = -std=gnu2x -D_GNU_SOURCE -Wall -Wextra -Werror -Wmissing-prototypes -Wpointer-arith -Wshadow \
 	-I$(shell $(PG_CONFIG) --includedir)
 LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq -lssl -lcrypto -ljansson
 SRCS := $(sort $(wildcard *.c */*.c))

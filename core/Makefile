@@ -2,7 +2,7 @@
 # the extension, the unit tests and the simulator link.
 CC ?= cc
 CFLAGS ?= -O2 -g
-CORE_CFLAGS = -std=c11 -fPIC -fvisibility=hidden -Wall -Wextra -Werror -Wmissing-prototypes \
+CORE_CFLAGS = -std=c2x -fPIC -fvisibility=hidden -Wall -Wextra -Werror -Wmissing-prototypes \
 	-Wpointer-arith -Wshadow -Wno-unused-parameter
 SRCS := $(sort $(wildcard */*.c))
 OBJS := $(SRCS:.c=.o)

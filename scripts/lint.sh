@@ -122,7 +122,7 @@ c_runs()
 tidy()
 {
 	local depth=$1 file=$2 options=() inputs key
-	local flags=(-std=gnu11 -D_GNU_SOURCE -I. -Icore -Iext/multimaster/src -I"$server_headers" -I"$client_headers")
+	local flags=(-std=gnu2x -D_GNU_SOURCE -I. -Icore -Iext/multimaster/src -I"$server_headers" -I"$client_headers")
 
 	shift 2
 	inputs=("$@")

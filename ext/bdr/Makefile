@@ -6,6 +6,7 @@ PGFILEDESC = "bdr - BDR's functions for multimaster"
 OBJS = src/init.o
 
 PG_CPPFLAGS = -Wno-declaration-after-statement
+PG_CFLAGS = -std=gnu2x
 PG_CONFIG ?= pg_config
 override with_llvm = no
 PGXS := $(shell $(PG_CONFIG) --pgxs)

@@ -12,7 +12,7 @@ CORE = ../../core
 PG_CPPFLAGS = -MMD -MP -Isrc -I../.. -I$(libpq_srcdir) -Wno-declaration-after-statement -include src/base/compat/minor.h
 # Each commit passes dozens of our functions.  They call each other directly, not through the
 # dynamic linker's table; PostgreSQL sees to that only from 16 on.
-PG_CFLAGS = -fno-semantic-interposition -fno-plt
+PG_CFLAGS = -std=gnu2x -fno-semantic-interposition -fno-plt
 SHLIB_LINK_INTERNAL = $(libpq)
 SHLIB_LINK = -Wl,-Bsymbolic-functions $(CORE)/libmtmcore.a -lcrypto -llz4 -lmicrohttpd
 EXTRA_CLEAN = $(OBJS:.o=.d)

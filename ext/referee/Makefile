@@ -22,6 +22,7 @@ OBJS = $(OWN:%=src/%.o) $(SHARED:%=build/%.o)
 EXTRA_CLEAN = build $(OWN:%=src/%.d)
 
 PG_CPPFLAGS = -MMD -MP -I$(MULTIMASTER) -I../.. -I$(libpq_srcdir) -Wno-declaration-after-statement -include $(MULTIMASTER)/base/compat/minor.h
+PG_CFLAGS = -std=gnu2x
 SHLIB_LINK_INTERNAL = $(libpq)
 # a server may have both libraries in one process: each uses its own functions
 SHLIB_LINK = $(CORE)/libmtmcore.a -Wl,-Bsymbolic

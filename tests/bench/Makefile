@@ -67,7 +67,7 @@ disk:
 		{ echo "$$MTM_TEST_DIR has less than $(NEEDED_GB) GB free: set MTM_TEST_DIR to another directory" >&2; exit 1; }
 
 slow_waits.so: slow_waits.c
-	$(CC) $(CFLAGS) -std=c11 -D_GNU_SOURCE -U_FORTIFY_SOURCE -Wall -Wextra -Werror -Wno-unused-parameter $(LDFLAGS) -shared -fPIC -o $@ $<
+	$(CC) $(CFLAGS) -std=c2x -D_GNU_SOURCE -U_FORTIFY_SOURCE -Wall -Wextra -Werror -Wno-unused-parameter $(LDFLAGS) -shared -fPIC -o $@ $<
 
 slow: slow_waits.so
 	./slow.pl $(COMPARE) $(SLOW)

@@ -11,7 +11,7 @@ TARGET ?= fuzz_wire
 TOP = ../..
 include $(TOP)/core/pgport.mk
 OBJ = $(TOP)/build/fuzz
-FUZZ_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -I$(TOP)/core \
+FUZZ_CFLAGS = -std=c2x -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -I$(TOP)/core \
 	-fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
 SANITIZED = $(TOP)/build/unit/libtested.a
 CORE_SRCS := $(sort $(wildcard $(TOP)/core/*/*.c))

@@ -8,7 +8,7 @@
 #	make model-mutations		the same for the two models that contain no product code
 CC ?= cc
 CFLAGS ?= -O2 -g
-SIM_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter
+SIM_CFLAGS = -std=c2x -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter
 SEEDS_MUT ?= 2000
 SEEDS_MODEL_MUT ?= 200
 CORE = ../../core

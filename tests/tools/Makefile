@@ -6,7 +6,7 @@
 CC ?= cc
 CFLAGS ?= -O2 -g
 PG_CONFIG ?= pg_config
-TOOL_CFLAGS = -std=c11 -D_GNU_SOURCE -pthread -Wall -Wextra -Werror -Wmissing-prototypes \
+TOOL_CFLAGS = -std=c2x -D_GNU_SOURCE -pthread -Wall -Wextra -Werror -Wmissing-prototypes \
 	-Wpointer-arith -Wshadow -Wno-unused-parameter
 PQ_CFLAGS = -I$(shell $(PG_CONFIG) --includedir)
 PQ_LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq

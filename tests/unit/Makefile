@@ -2,7 +2,7 @@
 # test_*.c is a cmocka program that prints TAP; ../run builds and runs them.
 CC ?= cc
 CFLAGS ?= -O1 -g
-TEST_CFLAGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -MMD -MP \
+TEST_CFLAGS = -std=c2x -D_GNU_SOURCE -Wall -Wextra -Wno-unused-parameter -MMD -MP \
 	-fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
 TOP = ../..
 OBJ = $(TOP)/build/unit
@@ -34,7 +34,7 @@ test_%: $(OBJ)/test_%.o $(OBJ)/libtested.a
 # These count the basic blocks that the core executes (steps.h)
 $(OBJ)/counted/%.o: $(TOP)/%.c
 	@mkdir -p $(@D)
-	$(CC) -O0 -g -std=c11 -D_GNU_SOURCE -MMD -MP -fsanitize-coverage=trace-pc $(INCLUDES) -c -o $@ $<
+	$(CC) -O0 -g -std=c2x -D_GNU_SOURCE -MMD -MP -fsanitize-coverage=trace-pc $(INCLUDES) -c -o $@ $<
 
 $(filter test_scaling%,$(TESTS)): \
 	$(patsubst $(TOP)/%.c,$(OBJ)/counted/%.o,$(wildcard $(patsubst %,$(TOP)/core/%/*.c,certify lock order raft serial)))

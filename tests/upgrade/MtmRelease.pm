@@ -86,7 +86,9 @@ sub _compiled
 	make_path($tree);
 	_run('sh', '-c', 'git -c safe.directory="*" -C "$1" archive "$2" | tar -x -C "$3"', 'sh',
 		_run('git', '-c', 'safe.directory=*', '-C', $top, 'rev-parse', '--absolute-git-dir'), $commit, $tree);
-	_run('sh', '-c', 'cd "$1" && env -u MAKEFLAGS -u MAKELEVEL make -j"$(nproc)" PG_CONFIG="$2" COPT="-O0 -g0" EXTRA_CFLAGS="-O0 -g0" >build.log 2>&1 || { tail -n 30 build.log; exit 1; }',
+
+	# A release is older than the compiler's default standard and some of its warnings
+	_run('sh', '-c', 'cd "$1" && env -u MAKEFLAGS -u MAKELEVEL make -j"$(nproc)" PG_CONFIG="$2" COPT="-O0 -g0 -std=gnu17" EXTRA_CFLAGS="-O0 -g0 -Wno-error" >build.log 2>&1 || { tail -n 30 build.log; exit 1; }',
 		'sh', $tree, $pg_config);
 	open my $f, '>', "$tree/complete" or die "$tree/complete: $!";
 	return $tree;

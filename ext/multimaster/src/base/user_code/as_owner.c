@@ -18,13 +18,13 @@
 #include "catalog/pg_authid.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
-#include "nodes/nodeFuncs.h"
 #include "parser/parse_param.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/rel.h"
 
 #include "base/compat/range_table.h"
+#include "base/compat/tree_walkers.h"
 #include "shield.h"
 
 #define MOST_PLANS	64

@@ -15,7 +15,6 @@
 #include "catalog/pg_authid.h"
 #include "catalog/pg_database.h"
 #include "nodes/makefuncs.h"
-#include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "parser/parse_coerce.h"
 #include "rewrite/rewriteManip.h"
@@ -23,6 +22,7 @@
 #include "utils/lsyscache.h"
 #include "utils/ruleutils.h"
 
+#include "base/compat/tree_walkers.h"
 #include "facts.h"
 
 #define SECRET_HASH_BYTES	6

@@ -13,13 +13,13 @@
 
 #include "access/relation.h"
 #include "catalog/namespace.h"
-#include "nodes/nodeFuncs.h"
 #include "parser/parse_node.h"
 #include "parser/parse_utilcmd.h"
 #include "parser/scanner.h"
 #include "utils/builtins.h"
 #include "utils/lsyscache.h"
 
+#include "base/compat/tree_walkers.h"
 #include "capture/writeset/capture.h"
 #include "ddl_private.h"
 

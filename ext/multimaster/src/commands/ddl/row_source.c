@@ -28,7 +28,6 @@
 #include "catalog/pg_type.h"
 #include "commands/tablecmds.h"
 #include "miscadmin.h"
-#include "nodes/nodeFuncs.h"
 #include "optimizer/optimizer.h"
 #include "parser/parse_expr.h"
 #include "parser/parse_node.h"
@@ -41,6 +40,7 @@
 #include "utils/snapmgr.h"
 #include "utils/syscache.h"
 
+#include "base/compat/tree_walkers.h"
 #include "capture/writeset/capture.h"
 #include "commands/ddl_digest/result.h"
 #include "commands/slots/slots.h"

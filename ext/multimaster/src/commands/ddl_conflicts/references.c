@@ -12,13 +12,13 @@
 #include "postgres.h"
 
 #include "catalog/namespace.h"
-#include "nodes/nodeFuncs.h"
 #include "parser/parser.h"
 #include "parser/scanner.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 
+#include "base/compat/tree_walkers.h"
 #include "overlap_private.h"
 
 /* parser/scanner.h promises these numbers, but does not define them */

@@ -21,13 +21,13 @@
 #include "fmgr.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
-#include "nodes/nodeFuncs.h"
 #include "storage/ipc.h"
 #include "storage/lwlock.h"
 #include "utils/fmgroids.h"
 #include "utils/memutils.h"
 
 #include "base/compat/sequence.h"
+#include "base/compat/tree_walkers.h"
 #include "sequence_private.h"
 
 PG_FUNCTION_INFO_V1(mtm_copy_gate);

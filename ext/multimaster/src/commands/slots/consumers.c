@@ -19,7 +19,6 @@
 
 #include "catalog/pg_authid.h"
 #include "catalog/pg_collation.h"
-#include "nodes/nodeFuncs.h"
 #include "replication/walsender.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
@@ -27,6 +26,7 @@
 #include "utils/guc.h"
 #include "utils/pg_lsn.h"
 
+#include "base/compat/tree_walkers.h"
 #include "base/peer/peer.h"
 #include "slots_private.h"
 

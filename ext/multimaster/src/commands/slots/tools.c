@@ -14,12 +14,12 @@
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_type.h"
 #include "nodes/makefuncs.h"
-#include "nodes/nodeFuncs.h"
 #include "tcop/tcopprot.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
 
+#include "base/compat/tree_walkers.h"
 #include "slots_private.h"
 
 #define DEBEZIUM	"Debezium"

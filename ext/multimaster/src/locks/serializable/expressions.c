@@ -13,13 +13,13 @@
 #include "access/transam.h"
 #include "executor/executor.h"
 #include "nodes/makefuncs.h"
-#include "nodes/nodeFuncs.h"
 #include "utils/builtins.h"
 #include "utils/datum.h"
 #include "utils/lsyscache.h"
 #include "utils/ruleutils.h"
 #include "utils/syscache.h"
 
+#include "base/compat/tree_walkers.h"
 #include "capture/writeset/capture.h"
 #include "serial_private.h"
 

@@ -17,12 +17,12 @@
 #include "catalog/pg_class.h"
 #include "executor/executor.h"
 #include "miscadmin.h"
-#include "nodes/nodeFuncs.h"
 #include "utils/fmgroids.h"
 #include "utils/fmgrprotos.h"
 #include "utils/snapmgr.h"
 
 #include "base/compat/patch.h"
+#include "base/compat/tree_walkers.h"
 #include "locks/rows/row_wait.h"
 #include "locks/tables/table_lock.h"
 #include "serial_private.h"

@@ -15,10 +15,10 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_inherits.h"
 #include "miscadmin.h"
-#include "nodes/nodeFuncs.h"
 #include "rewrite/rewriteHandler.h"
 #include "utils/syscache.h"
 
+#include "base/compat/tree_walkers.h"
 #include "capture/writeset/capture.h"
 #include "base/compat/ownership.h"
 #include "table_lock_private.h"

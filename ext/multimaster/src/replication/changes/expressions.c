@@ -24,13 +24,13 @@
 #include "catalog/pg_authid.h"
 #include "miscadmin.h"
 #include "nodes/makefuncs.h"
-#include "nodes/nodeFuncs.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
 #include "base/compat/executor.h"
+#include "base/compat/tree_walkers.h"
 #include "base/user_code/shield.h"
 #include "replay.h"
 

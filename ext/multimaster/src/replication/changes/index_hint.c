@@ -13,10 +13,10 @@
 
 #include "access/tableam.h"
 #include "catalog/pg_am.h"
-#include "nodes/nodeFuncs.h"
 #include "utils/datum.h"
 #include "utils/snapmgr.h"
 
+#include "base/compat/tree_walkers.h"
 #include "replay.h"
 
 typedef struct RowVersions
