@@ -26,7 +26,7 @@
 
 #include "base/util/util.h"
 #include "config.h"
-#include "consensus/raft_log/log_reader.h"
+#include "consensus/raft_log/log.h"
 #include "match_private.h"
 #include "start_query.h"
 
@@ -183,7 +183,8 @@ log_obstacle(void)
 	struct log_reader *reader;
 	uint64		first = 0;
 
-	if (mtm_shared->eventual || !mtm_serves())
+	/* only a node that takes part in Raft has a log */
+	if (mtm_shared->term == 0 || !mtm_serves())
 		return NULL;
 	if ((reader = log_reader_open(MTM_LOG_DIRECTORY, mtm_shared->cluster, &error)) != NULL)
 		first = log_reader_first(reader);

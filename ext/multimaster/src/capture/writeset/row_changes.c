@@ -262,14 +262,13 @@ mtm_capture_inserts(Relation relation, MtmRelation *rel, TupleTableSlot **slots,
 }
 
 /*
- * A row without a key is looked up by all its values anyway.  In an asynchronous cluster the
- * old rows may differ.  Without a snapshot, out-of-line values cannot be read.
+ * A row without a key is looked up by all its values anyway.  Without a snapshot, out-of-line
+ * values cannot be read.  Changes that are merged have no checksum, because the old rows may differ.
  */
 static bool
 wants_checksum(const MtmRelation *rel)
 {
-	return mtm_row_checksums && rel->identity >= 0 && !mtm_shared->eventual &&
-		(!rel->has_varlena || ActiveSnapshotSet()) && mtm_writeset_try_extend();
+	return mtm_row_checksums && rel->identity >= 0 && (!rel->has_varlena || ActiveSnapshotSet()) && mtm_writeset_try_extend();
 }
 
 /*
@@ -277,9 +276,9 @@ wants_checksum(const MtmRelation *rel)
  * on another node would otherwise take the row for deleted, and skip it without an error.
  */
 static void
-record_delete(StringInfo change, const MtmRelation *rel, TupleTableSlot *old, bool moved)
+record_delete(StringInfo change, const MtmRelation *rel, TupleTableSlot *old, bool moved, bool checksum)
 {
-	if (wants_checksum(rel))
+	if (checksum)
 		mtm_encode_checked_delete(change, rel, old, moved);
 	else if (moved && mtm_writeset_extend())
 		mtm_encode_moved(change, rel, old);
@@ -302,12 +301,12 @@ mtm_capture_delete(Relation relation, MtmRelation *rel, ItemPointer tid, bool mo
 	{
 		record_row(&change, rel, old, "delete from");
 		mtm_on_row_change(relation, old, NULL, moved);
-		record_delete(&change, rel, old, moved);
+		record_delete(&change, rel, old, moved, false);
 	}
 	else
 	{
 		mtm_writeset_count_row();
-		record_delete(&change, rel, old, moved);
+		record_delete(&change, rel, old, moved, wants_checksum(rel));
 		restore_settings(&settings);
 		if (rel->kind != MTM_RELATION_MATVIEW)
 			mtm_keys_delete(rel, old);
@@ -350,7 +349,7 @@ record_update_to_merge(Relation relation, MtmRelation *rel, ItemPointer otid, Tu
 	{
 		record_row(change, rel, old, "update");
 		mtm_on_row_change(relation, old, NULL, true);
-		record_delete(change, rel, old, true);
+		record_delete(change, rel, old, true, false);
 		/* What the hook appends must directly precede its change */
 		mtm_writeset_append(change);
 		resetStringInfo(change);
@@ -383,7 +382,7 @@ mtm_capture_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleT
 	TupleTableSlot *stored;
 	StringInfoData change;
 	bool		send_old = false;
-	bool		checksum = wants_checksum(rel);
+	bool		checksum;
 	bool		keys_touched;
 
 	require_constraints(rel);
@@ -398,6 +397,7 @@ mtm_capture_update(Relation relation, MtmRelation *rel, ItemPointer otid, TupleT
 	}
 
 	mtm_writeset_count_row();
+	checksum = wants_checksum(rel);
 	/* HOT: no index, and hence no key, was touched */
 	keys_touched = rel->identity < 0 || key_update || (indexes_updated && rel->n_unique > 1);
 	if (checksum || keys_touched || rel->names_objects || has_external_value(rel, slot))

@@ -260,7 +260,7 @@ void
 mtm_wait_strong_briefly(void)
 {
 	wait_began = mtm_steady_time();
-	if (!mtm_shared->eventual)
+	if (mtm_shared->term != 0)
 		(void) wait_strong(is_brief_wait_over);
 }
 

@@ -371,7 +371,7 @@ extern bool mtm_wait_applied(uint64 index, int64 timeout_ms);
 /* Until this node has applied all that was committed anywhere before the call; errors out
  * when that takes longer than multimaster.read_timeout */
 extern void mtm_wait_strong(void);
-/* The same, but it just returns after two seconds, or if the node does not serve */
+/* The same, but it just returns after two seconds, or if the node does not serve or has never had a leader */
 extern void mtm_wait_strong_briefly(void);
 /* monitoring.c: do these statements, which are valid SQL, only ask about the state of the server? */
 extern bool mtm_is_monitoring_text(const char *text);
