@@ -95,7 +95,7 @@ sub certificates
 
 	shell('echo secret > node2/phrase; openssl pkey -in server.key -aes128 -passout file:node2/phrase -out locked.key');
 	set("ssl_key_file = '$top/locked.key'", "ssl_passphrase_command = 'cat phrase'", 'ssl_passphrase_command_supports_reload = on');
-	is($c->query(2, 'SELECT mtm.restart_obstacle(false)'), '', 'the passphrase command runs in the data directory');
+	is($c->home->query(2, 'SELECT mtm.restart_obstacle(false)'), '', 'the passphrase command runs in the data directory');
 
 	# Relative paths, so that only node 2 has these files
 	issue('node2/client', '<i>secret', 10, 'ca');
