@@ -10,13 +10,14 @@
 #	make soak MINUTES=60	exhaustive sweeps and fresh seeds; continues where it stopped
 #	make differential SEEDS=100	generated SQL on a cluster and on a stock server
 #	make together SEEDS=20	all features at once under faults, as root
-#	make bench		speed, next to stock PostgreSQL
+#	make bench		speed on PostgreSQL 18, next to a primary with standbys
 #	make failover	how long a cluster stands still when a node goes, as root
 #	make hooks		a quick check before each commit
 #	make clean
 #
 # PG_CONFIG chooses the PostgreSQL, 15 or later.  OPTIONS are for tests/run, such as --assert.
 PG_CONFIG ?= pg_config
+BENCH_VERSION ?= 18
 DEMO_DIR ?= /tmp/multimaster-demo
 DEMO_PORT ?= 7541
 JOBS ?= $(shell nproc 2>/dev/null || echo 2)
@@ -70,8 +71,9 @@ check check-full check-release soak differential together:
 	@scripts/install-packages.sh test
 	@tests/run $(OPTIONS) $(TESTS)
 
-bench: installed
-	$(MAKE) -C tests/bench bench
+bench:
+	@scripts/install-packages.sh test bench
+	@tests/versions/provide.sh $(BENCH_VERSION) $(MAKE) -C tests/bench bench TABLES=$(CURDIR)/build/bench
 
 failover: installed
 	$(MAKE) -C tests/faults $@

@@ -1,10 +1,12 @@
 # Speed of a cluster next to one stock server, in one run.  Needs the command
 # mtm built and the extension installed.
 #
-#	make bench								all PARTS (35 minutes, 15 GB in MTM_TEST_DIR); see docs/reference/performance.md
-#	make bench PREVIOUS=PGBIN				also compares with the build in that PostgreSQL (40 minutes)
+#	make bench								all PARTS (an hour, 15 GB in MTM_TEST_DIR); see docs/reference/performance.md
+#	make bench PREVIOUS=PGBIN				also compares with the build in that PostgreSQL (75 minutes)
 #	make bench PARTS="slow trips"			only these.  The tables of each part are kept in build/bench.
 #	make bench BENCH="--rounds 1"			only pgbench, with these options (see bench.pl)
+#	make capacity							the busiest server, next to a primary; needs sysbench
+#	make capacity CAPACITY="--only shop"	(see capacity.pl)
 #	make workloads							application workloads and apply capacity
 #	make workloads WORKLOADS="--only tpcc"	(see workloads.pl)
 #	make pgbench							small transactions; its plot in build/
@@ -27,8 +29,9 @@
 #	make grow								a server of 10 GB becomes three nodes (40 GB)
 #	make verify								comparing the nodes, next to COPY TO (10 GB; see verify.pl)
 BENCH ?= --systems physical,relaxed,cluster --cells n:1,n:16 --scale 4 --turn 5 --rounds 3 --plot ../../build/throughput.svg
-PARTS ?= $(if $(filter file,$(origin BENCH)),slow hot_rows databases pgbench workloads trips figures,pgbench)
+PARTS ?= $(if $(filter file,$(origin BENCH)),capacity slow hot_rows databases pgbench workloads trips figures,pgbench)
 PREVIOUS ?=
+CAPACITY ?=
 SLOW ?=
 DATABASES ?=
 WORKLOADS ?=
@@ -71,6 +74,9 @@ slow_waits.so: slow_waits.c
 
 slow: slow_waits.so
 	./slow.pl $(COMPARE) $(SLOW)
+
+capacity: relay
+	./capacity.pl $(COMPARE) $(CAPACITY)
 
 hot_rows:
 	./hot_rows.pl
@@ -121,4 +127,4 @@ verify:
 clean:
 	rm -f slow_waits.so
 
-.PHONY: clean bench disk slow hot_rows databases relay trips workloads pgbench figures size catchup large backlog away grow verify
+.PHONY: clean bench disk capacity slow hot_rows databases relay trips workloads pgbench figures size catchup large backlog away grow verify

@@ -84,7 +84,7 @@ $system{physical}{writer} = $primary->uri('mydb');
 for my $name (sort keys %system)
 {
 	progress("$name: loading the data");
-	my ($code, $text) = run_program(pg_program('psql'), '-Xq', '-v', 'ON_ERROR_STOP=1', '-d', $system{$name}{writer},
+	my ($code, $text) = run_program(pg_program('psql'), '-Xq', '-v', 'ON_ERROR_STOP=1', '-v', 'warehouses=16', '-d', $system{$name}{writer},
 		'-c', 'SELECT setseed(0)', map { ('-f', "$files/$_.sql") } schemas($name eq 'previous' ? @compared : @workloads));
 	die "$name: $text" if $code != 0;
 	$system{$name}{settle}->();
@@ -99,7 +99,8 @@ sub run_clients
 	my ($name, $workload, $seconds) = @_;
 	my ($script, $spread) = split /:/, $workload;
 	my @uris = $spread && $name ne 'physical' ? map { on_tcp($_) } @{ $system{$name}{all} } : $system{$name}{writer};
-	my ($tps, $done) = commit_rate(\@uris, $options{clients}, '-j', @uris > 1 ? 1 : 2, '-T', $seconds, '-f', "$files/$script.pgbench");
+	my ($tps, $done) = commit_rate(\@uris, $options{clients}, '-j', @uris > 1 ? 1 : 2, '-T', $seconds, '-f', "$files/$script.pgbench",
+		map { ('-D', $_) } qw(routed=1 first=0 warehouses=16));
 	return ($done, $done / $tps);
 }
 

@@ -1,4 +1,5 @@
--- The five transactions of TPC-C as functions, with 16 small warehouses and no think time.
+-- The five transactions of TPC-C as functions, with small warehouses and no think time.
+-- The variable "warehouses" gives their number.
 
 CREATE TABLE warehouse (w int PRIMARY KEY, tax numeric, ytd numeric, address text);
 CREATE TABLE district (w int, d int, tax numeric, ytd numeric, next_o int, address text, PRIMARY KEY (w, d));
@@ -61,7 +62,7 @@ BEGIN
     AND (SELECT quantity FROM stock s WHERE (s.w, s.i) = (w_, l.i)) < 15;
 END $$;
 
-INSERT INTO warehouse SELECT w, 0.1, 0, repeat('w', 70) FROM generate_series(1, 16) w;
+INSERT INTO warehouse SELECT w, 0.1, 0, repeat('w', 70) FROM generate_series(1, :warehouses) w;
 INSERT INTO district SELECT w, d, 0.1, 0, 0, repeat('d', 70) FROM warehouse, generate_series(1, 10) d;
 INSERT INTO customer SELECT w, d, c, 'name' || c / 3, 0, 0, repeat(md5(c::text), 15) FROM district, generate_series(1, 100) c;
 INSERT INTO item SELECT i, 1 + i % 100, md5(i::text) FROM generate_series(1, 5000) i;
