@@ -17,7 +17,9 @@ unpack()
 	rm -r "$into/downloads"
 }
 
-key=$({ dpkg-query -W python3 python3-django ruby-activerecord && cat "$here"/{go.sum,package-lock.json,pom.xml,requirements.txt}; } | sha256sum | cut -c 1-12)
+# pyenv follows .python-version only inside the checkout.
+python=$(cd "$here" && python3 -c 'import sys; print(sys.executable)')
+key=$({ "$python" --version && dpkg-query -W python3-django ruby-activerecord && cat "$here"/{go.sum,package-lock.json,pom.xml,requirements.txt}; } | sha256sum | cut -c 1-12)
 dir=$("$here/../../scripts/cache-dir.sh" apps)/$key
 exec 9>"$dir.lock"
 flock 9
@@ -30,14 +32,14 @@ if [ ! -e "$dir/complete" ]; then
 	# Debian's Go is too old.
 	go=(go)
 	if ! go list -m >/dev/null 2>&1; then
-		micromamba create -q -y -p "$dir/go" --override-channels -c conda-forge 'go-nocgo>=1.26'
+		micromamba create -q -y -p "$dir/go" --override-channels -c conda-forge 'go-nocgo>=1.27'
 		go=(micromamba run -p "$dir/go" go)
 	fi
 	"${go[@]}" test -c -o river.test github.com/riverqueue/river
 	"${go[@]}" build -o test2json cmd/test2json
 	npm ci --ignore-scripts --no-audit --no-fund
-	mvn -B -q org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies -DoutputDirectory=jars
-	/usr/bin/python3 -m venv venv
+	mvn -B -q org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory=jars
+	"$python" -m venv venv
 	venv/bin/pip install -q --no-deps --no-compile -r "$here/requirements.txt"
 	touch complete
 fi >&2

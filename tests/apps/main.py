@@ -196,7 +196,7 @@ def main():
                       GUIDE=str(HERE.parent.parent / "docs/schema-migrations.md"),
                       LC_ALL="C.UTF-8", TZ="UTC", PYTHONHASHSEED="0", REDGATE_DISABLE_TELEMETRY="true")
     shutil.rmtree(LOGS, ignore_errors=True)
-    subprocess.check_call(["javac", "-proc:none", "-cp", f"{fetched}/jars/*", "-d", LOGS / "classes", *HERE.glob("scenarios/java/*.java")])
+    subprocess.check_call(["javac", "--release", "25", "-proc:none", "-cp", f"{fetched}/jars/*", "-d", LOGS / "classes", *HERE.glob("scenarios/java/*.java")])
 
     oracle = {}
     failures = 0

@@ -5,7 +5,7 @@
   <artifactId>cdc-test</artifactId>
   <version>1</version>
   <properties>
-    <debezium.version>3.3.1.Final</debezium.version>
+    <debezium.version>3.7.1.Final</debezium.version>
   </properties>
   <dependencies>
     <dependency>
@@ -21,7 +21,7 @@
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>1.7.36</version>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
 </project>

@@ -18,7 +18,7 @@ async function addProperty(name) {
     ...runInNewContext(`({${setting}})`),
   });
   const plan = await orm.schema.getUpdateSchemaSQL();
-  await orm.schema.updateSchema();
+  await orm.schema.update();
   const rest = await orm.schema.getUpdateSchemaSQL();
   await orm.close();
   return [plan, rest];

@@ -2,7 +2,7 @@
 'use strict';
 
 const { setTimeout: sleep } = require('timers/promises');
-const PgBoss = require('pg-boss');
+const { PgBoss } = require('pg-boss');
 const { inParallel, runChecks, waitForFailover } = require('./scenario');
 
 const bosses = [0, 1, 2].map(() => new PgBoss({ host: process.env.PGHOST, max: 2, supervise: false, schedule: false })
@@ -14,7 +14,7 @@ let queues = 0;
 // Each queue is a new partition.
 async function newQueue(options) {
   const name = `queue${++queues}`;
-  await bosses[queues % 3].createQueue(name, options);
+  await bosses[queues % 3].createQueue(name, { partition: true, ...options });
   return name;
 }
 
