@@ -13,14 +13,13 @@
 
 #include "access/xact.h"
 #include "miscadmin.h"
-#include "storage/condition_variable.h"
 #include "storage/ipc.h"
 #include "storage/pmsignal.h"
 #include "storage/proc.h"
 #include "utils/guc.h"
 
 #include "base/compat/proc.h"
-#include "read_lease.h"
+#include "turn.h"
 
 /* A node gives up its seat after one or two such periods without a strong read */
 #define IDLE_MS			5000
@@ -37,7 +36,6 @@ typedef struct ReadLease
 	pg_atomic_uint64 until_ms;
 	pg_atomic_uint64 known;
 	pg_atomic_uint64 stable;
-	ConditionVariable stable_cv;
 	pg_atomic_uint32 evictions;
 
 	pg_atomic_uint32 wanted_ms; /* the longest lease that a session has asked for in this period */
@@ -108,7 +106,7 @@ mtm_read_lease_publish(const struct order_lease *lease)
 		ereport(LOG, (errmsg("this node's read lease was revoked by log entry " UINT64_FORMAT " because it did not respond", evicted)));
 	}
 	if (lease->stable != stable_before)
-		ConditionVariableBroadcast(&shared->stable_cv);
+		mtm_stable_sleepers_wake(lease->stable);
 }
 
 /* An entry has the key of each table that it writes, but does not tell these from the keys of rows */
@@ -237,8 +235,7 @@ mtm_wait_stable(uint64 index)
 	deadline_ms = mtm_lease_clock_ms() + mtm_heartbeat_recv_timeout;
 	HOLD_INTERRUPTS();
 	while (!(reached = mtm_stable_index() >= index) && !ProcDiePending && (mtm_serves() || mtm_lease_clock_ms() < deadline_ms))
-		mtm_wait(LOOK_MS, MTM_WAIT_READ_LEASE,.cv = &shared->stable_cv);
-	ConditionVariableCancelSleep();
+		mtm_stable_sleep(index, LOOK_MS);
 	RESUME_INTERRUPTS();
 	/* the caller may be in a wait loop of its own */
 	SetLatch(MyLatch);
@@ -253,7 +250,6 @@ init_memory(void *memory)
 	pg_atomic_init_u64(&shared->until_ms, 0);
 	pg_atomic_init_u64(&shared->known, 0);
 	pg_atomic_init_u64(&shared->stable, ORDER_ALL_STABLE);
-	ConditionVariableInit(&shared->stable_cv);
 	pg_atomic_init_u32(&shared->evictions, 0);
 	pg_atomic_init_u32(&shared->wanted_ms, 0);
 	shared->has_readers = false;

@@ -1,11 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * sleepers.c
- *		Processes that sleep until a certain log entry is visible.
+ *		Processes that sleep until a certain log entry is visible, or until it is stable.
  *
- * They are kept in a list in index order, so that a commit wakes only those that can continue.
- * A sleeper joins the list and then reads the applied index, and a committer does the opposite,
- * so no wakeup is lost.
+ * Each kind has a list in index order, so that only those that can continue are woken.
+ * A sleeper joins the list and then reads the index, and whoever advances the index does the
+ * opposite, so no wakeup is lost.
  *
  *-------------------------------------------------------------------------
  */
@@ -33,20 +33,34 @@ typedef struct Sleepers
 	Sleeper		of[FLEXIBLE_ARRAY_MEMBER];	/* by pgprocno */
 } Sleepers;
 
-static Sleepers *sleepers = NULL;
+static Sleepers *until_visible = NULL;
+static Sleepers *until_stable = NULL;
 
-static void
-init_memory(void *memory)
+static Sleepers *
+init_sleepers(Sleepers *sleepers)
 {
-	sleepers = memory;
 	SpinLockInit(&sleepers->mutex);
 	dlist_init(&sleepers->list);
+	return sleepers;
+}
+
+static void
+init_visible(void *memory)
+{
+	until_visible = init_sleepers(memory);
+}
+
+static void
+init_stable(void *memory)
+{
+	until_stable = init_sleepers(memory);
 }
 
 void
 mtm_sleepers_init(void)
 {
-	mtm_shared_area_add("multimaster sleepers", sizeof(Sleepers), sizeof(Sleeper), init_memory);
+	mtm_shared_area_add("multimaster sleepers", sizeof(Sleepers), sizeof(Sleeper), init_visible);
+	mtm_shared_area_add("multimaster stable sleepers", sizeof(Sleepers), sizeof(Sleeper), init_stable);
 }
 
 /* The caller holds the mutex */
@@ -58,8 +72,8 @@ unlink_sleeper(Sleeper *sleeper)
 	sleeper->index = 0;
 }
 
-void
-mtm_turn_sleep(uint64 index, long ms)
+static void
+sleep_until(Sleepers *sleepers, uint64 (*reached) (void), uint64 index, long ms, const MtmWaitFor *what)
 {
 	Sleeper    *me = &sleepers->of[mtm_my_procno];
 	dlist_node *before;
@@ -77,8 +91,8 @@ mtm_turn_sleep(uint64 index, long ms)
 	me->applies = mtm_am_applier;
 	SpinLockRelease(&sleepers->mutex);
 
-	if (mtm_turn_applied() < index)
-		mtm_wait(ms, MTM_WAIT_APPLY,.index = index,.hold_cancel = true);
+	if (reached() < index)
+		(void) mtm_sleep(ms, what);
 
 	SpinLockAcquire(&sleepers->mutex);
 	unlink_sleeper(me);
@@ -86,14 +100,26 @@ mtm_turn_sleep(uint64 index, long ms)
 }
 
 void
-mtm_sleepers_wake(uint64 applied)
+mtm_turn_sleep(uint64 index, long ms)
+{
+	sleep_until(until_visible, mtm_turn_applied, index, ms, &(MtmWaitFor) {MTM_WAIT_APPLY,.index = index,.hold_cancel = true});
+}
+
+void
+mtm_stable_sleep(uint64 index, long ms)
+{
+	sleep_until(until_stable, mtm_stable_index, index, ms, &(MtmWaitFor) {MTM_WAIT_READ_LEASE,.hold_cancel = true});
+}
+
+static void
+wake_up_to(Sleepers *sleepers, uint64 index)
 {
 	for (;;)
 	{
 		Sleeper    *first = NULL;
 
 		SpinLockAcquire(&sleepers->mutex);
-		if (!dlist_is_empty(&sleepers->list) && dlist_head_element(Sleeper, node, &sleepers->list)->index <= applied)
+		if (!dlist_is_empty(&sleepers->list) && dlist_head_element(Sleeper, node, &sleepers->list)->index <= index)
 		{
 			first = dlist_head_element(Sleeper, node, &sleepers->list);
 			unlink_sleeper(first);
@@ -105,9 +131,22 @@ mtm_sleepers_wake(uint64 applied)
 	}
 }
 
+void
+mtm_sleepers_wake(uint64 applied)
+{
+	wake_up_to(until_visible, applied);
+}
+
+void
+mtm_stable_sleepers_wake(uint64 stable)
+{
+	wake_up_to(until_stable, stable);
+}
+
 int
 mtm_sleepers_next_appliers(int *procnos, int max)
 {
+	Sleepers   *sleepers = until_visible;
 	dlist_iter	iter;
 	int			searched = 0;
 	int			n = 0;

@@ -12,7 +12,7 @@
  *	 window.c		... who is woken before it
  *	 gather.c		... and when the applier lets its own wait
  *	 group.c		proposals that wait for each other; group_plan.c: how many
- *	 sleepers.c		sleeping until an entry is visible
+ *	 sleepers.c		sleeping until an entry is visible, or stable
  *	 reads.c		waiting until this node has applied enough
  *	 read_lease.c	... without asking the leader (read_lease.h)
  *	 monitoring.c	the queries that need not wait for that
@@ -354,6 +354,9 @@ extern uint64 mtm_group_next_due(void);
 /* Sleeps until index is visible, the latch is set, or the time is up.  Serves only barriers. */
 extern void mtm_turn_sleep(uint64 index, long ms);
 extern void mtm_sleepers_wake(uint64 applied);
+/* The same for the stable index (read_lease.h) */
+extern void mtm_stable_sleep(uint64 index, long ms);
+extern void mtm_stable_sleepers_wake(uint64 stable);
 /* Stores the apply workers that will be woken next, and returns their number */
 extern int	mtm_sleepers_next_appliers(int *procnos, int max);
 
