@@ -9,6 +9,7 @@ use BenchRelay;
 use Exporter 'import';
 use List::Util qw(max min);
 use MtmCluster;
+use MtmCluster qw(run_program);
 use MtmServer qw(pg_program run_as_server);
 use MtmSession;
 use POSIX qw(strftime);
@@ -95,6 +96,8 @@ sub cluster
 	return describe_cluster(MtmCluster->new(%options)) if ($options{mode} // '') eq 'eventual';
 
 	my ($level, $pgbin) = (delete $options{level} // 'standard', delete $options{pgbin});
+	die "$pgbin loads the present build.  A copy of a conda environment does so; install a second one.\n"
+		if $pgbin && library_directory("$pgbin/pg_config") eq library_directory(pg_program('pg_config'));
 	local $ENV{PGBIN} = $pgbin if $pgbin;
 	my %kind = $level ne 'standard' ? (consistency => $level, all_databases => 1)
 		: $pgbin ? (consistency => 'strict-leased', all_databases => 1, http => 1)
@@ -107,6 +110,13 @@ sub cluster
 	return $system if $cluster->is_standard;
 	add_database($system, 'app');
 	return describe_cluster($cluster->in_database('app'), %more);
+}
+
+sub library_directory
+{
+	my ($pg_config) = @_;
+	my ($code, $text) = run_program($pg_config, '--pkglibdir');
+	return $code == 0 ? $text : die "$pg_config: $text\n";
 }
 
 sub on_tcp { my ($uri) = @_; return $uri =~ s/host='?[^ ']+'?/host=127.0.0.1/r; }
