@@ -124,7 +124,7 @@ release_if_unlocked(ClusterLock *lock)
 {
 	if (lock == NULL || (lock->granted && mtm_lock_held_by_me(&lock->id.lock, lock->id.mode)))
 		return;
-	mtm_claim_release(lock->handle);
+	mtm_claim_release(lock->handle, false);
 	if (lock->recent)
 		dlist_delete(&lock->node);
 	(void) hash_search(cluster_locks, &lock->id, HASH_REMOVE, NULL);

@@ -226,8 +226,8 @@ extern void mtm_claim_done(void);
 extern uint64 mtm_claims_requested(void);
 /* At the end of a statement that has used LOCK_BULK */
 extern void mtm_claims_return_loans(void);
-/* Ignores 0, and raises no error */
-extern void mtm_claim_release(lock_handle handle);
+/* Ignores 0, and raises no error.  If more releases follow, the last one wakes the worker for all. */
+extern void mtm_claim_release(lock_handle handle, bool more);
 extern char *mtm_claim_key_text(const struct lock_claim *claim);
 pg_noreturn extern void mtm_claims_raise_no_room(void);
 extern bool mtm_claims_any(void);
