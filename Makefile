@@ -71,12 +71,9 @@ check check-full check-release soak differential together:
 	@scripts/install-packages.sh test
 	@tests/run $(OPTIONS) $(TESTS)
 
-bench:
+bench failover:
 	@scripts/install-packages.sh test bench
-	@tests/versions/provide.sh $(BENCH_VERSION) $(MAKE) -C tests/bench bench TABLES=$(CURDIR)/build/bench
-
-failover: installed
-	$(MAKE) -C tests/faults $@
+	@tests/versions/provide.sh $(BENCH_VERSION) $(MAKE) -C tests/bench $@ TABLES=$(CURDIR)/build/bench
 
 hooks:
 	git config core.hooksPath scripts/hooks

@@ -29,13 +29,14 @@
 #	make grow								a server of 10 GB becomes three nodes (40 GB)
 #	make verify								comparing the nodes, next to COPY TO (10 GB; see verify.pl)
 BENCH ?= --systems physical,relaxed,cluster --cells n:1,n:16 --scale 4 --turn 5 --rounds 3 --plot ../../build/throughput.svg
-PARTS ?= $(if $(filter file,$(origin BENCH)),capacity slow hot_rows databases pgbench workloads trips figures,pgbench)
+PARTS ?= $(if $(filter file,$(origin BENCH)),capacity slow hot_rows databases pgbench workloads trips failover figures,pgbench)
 PREVIOUS ?=
 CAPACITY ?=
 SLOW ?=
 DATABASES ?=
 WORKLOADS ?=
 TRIPS ?=
+RUNS ?= 6
 SIZE ?=
 CATCHUP ?=
 LARGE ?=
@@ -90,6 +91,9 @@ relay:
 trips: relay
 	./trips.pl $(TRIPS)
 
+failover:
+	$(MAKE) -C ../faults failover RUNS=$(RUNS)
+
 workloads: relay
 	./workloads.pl $(COMPARE) $(WORKLOADS)
 
@@ -127,4 +131,4 @@ verify:
 clean:
 	rm -f slow_waits.so
 
-.PHONY: clean bench disk capacity slow hot_rows databases relay trips workloads pgbench figures size catchup large backlog away grow verify
+.PHONY: clean bench disk capacity slow hot_rows databases relay trips failover workloads pgbench figures size catchup large backlog away grow verify

@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Network round trips per operation at each consistency level, next to physical replication.
 #
-#	trips.pl [--only read,read_written,order,order_all,tpcb,update] [--levels relaxed,strict,standard]
+#	trips.pl [--only read,read_written,order,order_all,order_routed,tpcb,update] [--levels relaxed,strict,standard]
 #			 [--round-trip 20] [--seconds 5]
 #
 # One client repeats an operation for --seconds, and at least three times.  The result is its mean time with
@@ -50,11 +50,13 @@ my @operations = (
 	{ name => 'read_written', title => 'Read of a table that is being written', sql => sub { select_row('account') }, rivals => ['account'] },
 	{ name => 'order', title => 'New-order, one writing node', sql => \&new_order },
 	{ name => 'order_all', title => 'New-order, all nodes writing', sql => \&new_order, rivals => [qw(district orders new_order stock line)] },
+	{ name => 'order_routed', title => 'New-order, all nodes writing other partitions', sql => \&new_order, schema => 'routed',
+		rivals => [ map { "routed.$_" } qw(district orders new_order stock line) ] },
 	{ name => 'tpcb', title => 'TPC-B, all nodes writing', sql => \&tpcb, rivals => [qw(account teller branch)] },
 	{ name => 'update', title => 'UPDATE of 100 rows, all nodes writing', rivals => ['account'],
 		sql => sub { 'UPDATE account SET v = v + 1 WHERE id BETWEEN 1 AND 100' } });
 
-my %options = (only => 'order,order_all', levels => 'standard', 'round-trip' => 20, seconds => 5);
+my %options = (only => 'order,order_all,order_routed', levels => 'standard', 'round-trip' => 20, seconds => 5);
 GetOptions(\%options, 'only=s', 'levels=s', 'round-trip=f', 'seconds=f') && !@ARGV or die "usage: see the beginning of $0\n";
 $options{'round-trip'} > 0 or die "--round-trip must be greater than 0\n";
 my %by_name = map { $_->{name} => $_ } @operations;
@@ -98,8 +100,9 @@ sub round_trips
 	my @rivals = map { start_rivals($uris[ $_ - 1 ], $_, $operation->{rivals}) } @others;
 	my $session = MtmSession->new($uris[ $node - 1 ]);
 
+	$session->query("SET search_path = $operation->{schema}") if $operation->{schema};
 	mean_seconds($session, $operation, 0, 0);
-	sleep($operation->{rivals} ? WARM_S : FORGET_WRITERS_S);
+	sleep($operation->{rivals} && !$operation->{schema} ? WARM_S : FORGET_WRITERS_S);
 	my $near = mean_seconds($session, $operation, $options{seconds}, 0);
 	$system->{relay}->set_round_trip($options{'round-trip'});
 
@@ -117,6 +120,11 @@ sub prepare
 	my ($system) = @_;
 	$system->{relay}->set_round_trip(0);
 	ask($system->{all}[0], "CREATE TABLE $_ (id int PRIMARY KEY, v int DEFAULT 0); INSERT INTO $_ SELECT generate_series(-10, " . ROWS . ')')
+		for @tables;
+	ask($system->{all}[0], 'CREATE SCHEMA routed');
+	ask($system->{all}[0], "CREATE TABLE routed.$_ (LIKE $_ INCLUDING ALL) PARTITION BY RANGE (id);"
+			. "CREATE TABLE routed.${_}_rivals PARTITION OF routed.$_ FOR VALUES FROM (MINVALUE) TO (0);"
+			. "CREATE TABLE routed.${_}_own PARTITION OF routed.$_ FOR VALUES FROM (0) TO (MAXVALUE); INSERT INTO routed.$_ TABLE $_")
 		for @tables;
 	$system->{settle}->();
 	return $system;

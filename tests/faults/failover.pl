@@ -1,4 +1,4 @@
-# How long a cluster stands still when a node goes.
+# How long a standard cluster stands still when a node goes.
 #
 #	failover.pl [RUNS] [SETTINGS ...]
 #
@@ -32,8 +32,7 @@ use Time::HiRes qw(sleep time);
 alarm 0;
 
 my $runs = @ARGV && $ARGV[0] =~ /^\d+$/ ? shift @ARGV : 10;
-# The settings choose the reads and leases, so that both can be compared.
-my $c = FaultCluster->new(cluster => 'relaxed', nodes => 3, set => \@ARGV);
+my $c = FaultCluster->new(cluster => 'standard', nodes => 3, set => \@ARGV);
 my $bad = 0;
 
 my @kinds = (
