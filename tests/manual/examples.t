@@ -21,6 +21,7 @@ my $c = MtmCluster->new(cluster => 'standard');
 psql_ok($server->uri, 'CREATE EXTENSION bdr CASCADE', 'CREATE EXTENSION referee', 'CREATE ROLE mtmuser');
 psql_ok($_, 'CREATE DATABASE app', 'CREATE ROLE wiki', 'CREATE ROLE reporting',
 	'CREATE TABLE hits (page text NOT NULL UNIQUE)', 'CREATE TABLE log ()', 'CREATE SEQUENCE s',
+	'CREATE TABLE invoice (tenant int) PARTITION BY RANGE (tenant)',
 	map { "CREATE TABLE $_ (id int, balance int, seat int)" } qw(account booking customer mytable orders queue schema_migrations))
   for $server->uri, $c->uri(1);
 my %session = (standalone => MtmSession->new($server->uri), cluster => $c->session(1));
