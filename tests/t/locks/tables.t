@@ -59,6 +59,7 @@ for my $wants ('LOCK', 'TABLE')
 	$one->send("$wants u");
 	is($two->state("$wants t") . $one->received_state, '40P01', "a deadlock in $wants has one victim");
 	like($one->{answer} . $two->{answer}, qr/DETAIL:  Process \d+ waits for \w+ on relation .*(node [12]|another node)/, '... which is told what it waited for');
+	like($one->{answer} . $two->{answer}, qr/HINT:  The transaction might succeed if retried/, '... and what to do');
 	$_->query('ROLLBACK') for $one, $two;
 }
 

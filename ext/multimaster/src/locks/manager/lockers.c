@@ -635,7 +635,8 @@ mtm_lockers_log_message(ErrorData *edata)
 							 MyProcPid, GetLockmodeName(wait->tag.locktag_lockmethodid, wait->mode), lock.data,
 							 wait->node != 0 ? psprintf(_("a session of node %d"), wait->node) :
 							 wait->pid != 0 ? psprintf(_("local process %d"), wait->pid) : _("an earlier request"));
-	edata->detail_log = edata->hint = NULL;
+	edata->detail_log = NULL;
+	edata->hint = pstrdup(_("The transaction might succeed if retried."));
 	MemoryContextSwitchTo(caller);
 }
 
