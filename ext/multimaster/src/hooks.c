@@ -584,6 +584,15 @@ mtm_on_proxy_release(void)
 	return mtm_agree_is_pending();
 }
 
+/* ---- sequences (commands/sequence/) ---- */
+
+void
+mtm_on_sequence_position(void)
+{
+	/* another process has committed the grant, and no plan lists this table */
+	mtm_output_table("mtm", MTM_POSITIONS_TABLE);
+}
+
 /* ---- messages ---- */
 
 static void

@@ -130,6 +130,23 @@ for my $case (
 	$writer->answer;
 }
 
+# --- sequences: another process commits the grant of a block, and no query reads it ---
+
+$c->wait_online;
+$c->query(1, 'CREATE SEQUENCE s');
+$c->sync;
+my @users = (
+	[ 'nextval()', 2, "SELECT nextval('s')", '2 I' ],
+	[ "a sequence's row", 1, 'SELECT is_called FROM s', 't I' ],
+	[ 'its last value', 1, "SELECT pg_sequence_last_value('s') > 0", 't I' ]);
+push @$_, client($_->[1], @STRONG) for @users;
+hang() or die "node 3 gets no lease\n";
+$watcher{2}->query("SELECT nextval('s')");
+poll_until(sub { $watcher{1}->query('SELECT is_called FROM s') eq 't' }) or die "the grant does not reach node 1\n";
+is_held_back($_->[4], $_->[2], $_->[0]) for @users;
+kill 'CONT', $worker;
+is($_->[4]->answer, $_->[3], "$_->[0] is answered") for @users;
+
 # --- change data capture ---
 
 $c->wait_online;

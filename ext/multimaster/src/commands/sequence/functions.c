@@ -173,6 +173,7 @@ next_value(Oid relid, bool check_permissions)
 	else
 		value = reserve_and_draw(seq, check_permissions);
 	mtm_session_note_value(seq, value, true, true);
+	mtm_on_sequence_position();
 	return value;
 }
 

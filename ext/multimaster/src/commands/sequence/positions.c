@@ -95,6 +95,7 @@ mtm_position_peek(const char *nspname, const char *relname, MtmPosition *pos)
 	}
 	systable_endscan(scan);
 	table_close(table, AccessShareLock);
+	mtm_on_sequence_position();
 	return found;
 }
 

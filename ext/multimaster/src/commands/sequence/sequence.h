@@ -14,6 +14,11 @@
 
 #include "base/node/node.h"
 
+#define MTM_POSITIONS_TABLE		"sequence_positions"
+
+/* The session has read the position of a sequence, or drawn a value that was granted there.  Defined in hooks.c. */
+extern void mtm_on_sequence_position(void);
+
 /* In _PG_init() */
 extern void mtm_sequence_init(void);
 /* PRE_COMMIT, before the write set is looked at: adds to it where the

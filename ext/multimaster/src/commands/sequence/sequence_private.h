@@ -28,8 +28,6 @@
 
 #include "sequence.h"
 
-#define MTM_POSITIONS_TABLE		"sequence_positions"
-
 /* The user's definition */
 typedef struct MtmSequenceDef
 {

@@ -194,6 +194,13 @@ mtm_output_function(Oid function)
 		sees_commits = true;
 }
 
+void
+mtm_output_table(const char *schema, const char *name)
+{
+	if (large_objects_key != 0 && !all_stable() && mtm_last_change() > Max(mtm_stable_index(), revealed))
+		reveal(mtm_last_change_of(mtm_relation_key(schema, name)));
+}
+
 static void
 reveal_table(Oid relid)
 {

@@ -29,6 +29,8 @@ extern void mtm_output_abort(void);
 extern void mtm_output_watch(void);
 /* The transaction may call this function from now on */
 extern void mtm_output_function(Oid function);
+/* The session has read this table without a query */
+extern void mtm_output_table(const char *schema, const char *name);
 /* The query has its snapshot */
 extern void mtm_output_executor_start(const QueryDesc *query);
 /* Around ExecutorRun */
