@@ -117,8 +117,13 @@ const struct command node_commands[] = {
 		"catch up (default: 60), after which the copy is repeated.\n"
 		"\n"
 		"A changed password or address is applied to the cluster. A node that was\n"
-		"dropped moves its data to DIR.dropped and joins again. In a new cluster, only\n"
-		"this command logs in as --role; replication uses the role mtm_link.\n"
+		"dropped or is too far behind moves its data to DIR.dropped and joins again.\n"
+		"In a new cluster, only this command logs in as --role; replication uses the\n"
+		"role mtm_link. The files of --config-dir, and the access rules and\n"
+		"certificates that --set names, are reloaded when they change.\n"
+		"\n"
+		"With --restore, a new cluster starts from a backup or a volume snapshot.\n"
+		"Without it, none is created while the backup repository has backups.\n"
 		"\n"
 		"The process then becomes the PostgreSQL server, which logs to stderr and\n"
 		"handles signals as usual: SIGINT requests a fast shutdown, SIGTERM a smart\n"
@@ -132,7 +137,8 @@ const struct command node_commands[] = {
 		"mtm node run --dir /srv/mtm/data --host db1 --peers db1,db2,db3 \\\n"
 		"    --standard --password-file /run/secrets/password",
 		.options = {OPT_DIR, OPT_PEERS, OPT_NODE_HOST, OPT_RUN_PORT, OPT_DATABASE, OPT_NODES_ROLE, OPT_RUN_PASSWORD_FILE,
-			OPT_STANDARD, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_INIT_DIR, OPT_RUN_SET, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_HELP},
+			OPT_STANDARD, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_INIT_DIR, OPT_RUN_SET, OPT_CONFIG_DIR,
+			OPT_RESTORE, OPT_RESTORE_OPTIONS, OPT_AFTER_RESTORE, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_HELP},
 		.run = run_node_run,
 	},
 	{

@@ -17,6 +17,7 @@
 #ifndef RESTORE_H
 #define RESTORE_H
 
+#include "../server/server_sql.h"
 #include "../standby/standby.h"
 #include "find.h"
 
@@ -49,8 +50,12 @@ extern enum mtm_exit restore_check_gone(const struct restore *r, const char *clu
 extern bool restore_isolate(struct restore *r);
 /* Ends the isolation, and sets the port, addresses, access rules and certificate for this machine */
 extern bool restore_adapt(struct restore *r);
+/* Only ends the isolation, and discards the record.  Can be repeated. */
+extern bool restore_end_isolation(const struct standby *s);
 
 /* ---- restore_steps.c ---- */
+/* If this is set, the steps end by calling it on the recovered server, which is left running in isolation. */
+extern enum mtm_exit (*restore_handover) (const struct server *home);
 /* Runs the steps that r->record does not list as finished */
 extern enum mtm_exit restore_run_steps(struct restore *r);
 

@@ -236,6 +236,15 @@ admit_nodes(const struct restore *r)
 }
 
 bool
+restore_end_isolation(const struct standby *s)
+{
+	const char *path = text_format("%s/" AUTO_CONF, s->dir);
+	const char *text = file_read(path, false);
+
+	return text != NULL && conf_rewrite(path, without_isolation(text)) && path_remove(text_format("%s/restore", s->side));
+}
+
+bool
 restore_adapt(struct restore *r)
 {
 	/* release 1.8 saved the file before the isolation */

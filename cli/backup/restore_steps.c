@@ -23,6 +23,8 @@
 #define REPORT_MS	5000
 #define LONG_S		3600		/* for a checkpoint */
 
+enum mtm_exit (*restore_handover) (const struct server *home) = NULL;
+
 static bool
 note(struct restore *r, const char *key, const char *value)
 {
@@ -153,6 +155,8 @@ examine_members(struct restore *r, const struct server *home, const char *identi
 
 	if (text_line_value(identity, "mode") != NULL)
 	{
+		if (restore_handover != NULL)
+			return fail(MTM_EXIT_REFUSED, "the data is that of an asynchronous cluster, which this command cannot set up");
 		if (!note(r, "eventual", "yes"))
 			return MTM_EXIT_CONFIG;
 		members = server_value(home, "SELECT string_agg(conninfo, E'\\t') FROM mtm.members WHERE state = 'active'");
@@ -167,7 +171,9 @@ examine_members(struct restore *r, const struct server *home, const char *identi
 		if (member != NULL)
 			rc = restore_check_gone(r, NOTED(r, "cluster"), conninfo_without_secrets(member));
 	}
-	return rc == MTM_EXIT_OK ? prepare_login(r, home, members) : rc;
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	return restore_handover ? restore_handover(home) : prepare_login(r, home, members);
 }
 
 /* Without a target, PostgreSQL takes a missing or damaged WAL file for the end.  The new timeline's history has where that was. */
@@ -304,7 +310,7 @@ restore_run_steps(struct restore *r)
 		if (NOTED(r, "isolated") == NULL && (!restore_isolate(r) || !note(r, "isolated", "yes")))
 			return MTM_EXIT_CONFIG;
 		rc = replay_wal(r) ? examine(r) : MTM_EXIT_CONFIG;
-		if (rc != MTM_EXIT_OK || r->scratch)
+		if (rc != MTM_EXIT_OK || r->scratch || restore_handover != NULL)
 			return rc;
 	}
 	if (!path_exists(IN_DATA(r, "pg_multimaster/node")) && (standby_stop(&r->s, LONG_S) != MTM_EXIT_OK || !restore_adapt(r)))

@@ -112,7 +112,8 @@ force(const struct invocation *inv, PGconn *conn)
 	if (PQresultStatus(result) == PGRES_TUPLES_OK)
 	{
 		progress("the survivors now form cluster %s and accept writes", PQgetvalue(result, 0, 0));
-		hint("Replace the lost nodes with \"mtm node rebuild\" on their machines, or with \"mtm node add\".");
+		hint("Replace the lost nodes with \"mtm node rebuild\" on their machines, or with \"mtm node add\". "
+			 "Under \"mtm node run\", start them with empty volumes.");
 	}
 	else if (PQresultErrorField(result, PG_DIAG_SQLSTATE) != NULL)
 		rc = fail(MTM_EXIT_REFUSED, "could not force a quorum: %s", result_error(result, conn));

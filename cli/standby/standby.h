@@ -156,6 +156,8 @@ extern enum mtm_exit standby_resolve_move(struct standby *s, int timeout_s);
 
 /* ---- standby_promote.c ---- */
 extern enum mtm_exit standby_promote(const struct invocation *inv, const struct standby *s);
+/* After connection_open() has failed with this login: does a server answer at its address nevertheless? */
+extern bool server_is_running(const char *login);
 /*
  * Might this member still accept writes for the cluster whose ID begins like that?  One that answers but refuses the
  * login might.  So might an isolated one that makes a majority with those that earlier calls have collected in *isolated.
@@ -239,6 +241,10 @@ extern bool primary_release(const struct standby *s, const struct primary *p);
 extern bool primary_reset(const struct primary *p, const struct granted *g);
 
 /* ---- standby_hba.c ---- */
+/* Can the source's server replace its pg_hba.conf? */
+extern bool hba_is_writable(const struct primary *p);
+/* Does the source accept a replication connection of the standby's role as it is? */
+extern bool hba_admits(const struct standby *s, const struct primary *p);
 /* Writes the lines of this standby into the managed block; present false: takes them out */
 extern enum mtm_exit hba_update(const struct standby *s, const struct primary *p, bool present);
 /* The text of a pg_hba.conf without those lines */

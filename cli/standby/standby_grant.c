@@ -314,7 +314,8 @@ primary_grant(const struct standby *s, const struct primary *p, struct granted *
 {
 	enum mtm_exit rc = make_role(s, p, g);
 
-	if (rc == MTM_EXIT_OK)
+	/* Rules that are mounted read-only, as in a container, can admit the role themselves. */
+	if (rc == MTM_EXIT_OK && (hba_is_writable(p) || !hba_admits(s, p)))
 	{
 		g->hba = true;
 		rc = hba_update(s, p, true);

@@ -8,6 +8,7 @@
 #include "standby.h"
 
 #include "../base/text.h"
+#include "../server/connection.h"
 #include "../server/server_sql.h"
 
 static const struct hba_block standby_block = {
@@ -26,6 +27,28 @@ lines_of(const struct standby *s)
 	return text_format("%s"
 					   "host    all,replication  \"%s\"  all  reject\n"
 					   "local   all,replication  \"%s\"  reject\n", in, s->name, s->name);
+}
+
+bool
+hba_is_writable(const struct primary *p)
+{
+	const char *probe = text_format("cat > /dev/null; f=$(readlink -f -- %s) && test -w \"$f\" && test -w \"${f%%/*}\"", text_shell_word(p->hba_file));
+	PGresult   *result = connection_command(p->conn, text_format("SET LOCAL log_min_messages = fatal; COPY (SELECT 1) TO PROGRAM %s",
+																 sql_literal(p, probe)), STANDBY_ANSWER_MS);
+	const bool	writable = PQresultStatus(result) == PGRES_COMMAND_OK;
+
+	PQclear(result);
+	return writable;
+}
+
+bool
+hba_admits(const struct standby *s, const struct primary *p)
+{
+	PGconn	   *conn = PQconnectdb(text_format("%s replication=true", standby_replication_conninfo(s, p)));
+	const bool	admits = PQstatus(conn) == CONNECTION_OK;
+
+	PQfinish(conn);
+	return admits;
 }
 
 enum mtm_exit

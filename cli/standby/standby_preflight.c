@@ -472,12 +472,9 @@ static int
 check_replication_rule(const struct primary *p)
 {
 	const char *error = primary_value(p, "SELECT format('line %s: %s', line_number, error) FROM pg_hba_file_rules WHERE error IS NOT NULL");
-	const char *probe = text_format("cat > /dev/null; f=$(readlink -f -- %s) && test -w \"$f\" && test -w \"${f%%/*}\"", text_shell_word(p->hba_file));
-	PGresult   *result = connection_query(p->conn, text_format("COPY (SELECT 1) TO PROGRAM %s", sql_literal(p, probe)), 0, NULL, STANDBY_ANSWER_MS);
 
-	if (error == NULL && PQresultStatus(result) != PGRES_COMMAND_OK)
+	if (error == NULL && !hba_is_writable(p))
 		error = "the server cannot write the file or its directory";
-	PQclear(result);
 	return error == NULL ? 0 : complain(text_format("the rule for the copy's replication connection cannot be added to %s on node %d: %s",
 													p->hba_file, p->node_id, error), "Fix that, or specify another node with --from.");
 }

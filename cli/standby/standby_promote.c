@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "../../core/base/placeholder.h"
 #include "../base/clock.h"
 #include "../base/escape.h"
 #include "../base/files.h"
@@ -46,7 +47,7 @@ ask(PGconn *conn, const char *sql)
 }
 
 /* After connection_open() has failed.  The attempt may have failed on our side, for example for lack of a root certificate. */
-static bool
+bool
 server_is_running(const char *login)
 {
 	return connection_reached_server() ||
@@ -108,7 +109,7 @@ member_may_accept_writes(const char *login, const char *cluster, struct text_lis
 	if (*conn != NULL)
 		return ask(*conn, text_format("SELECT 1 FROM mtm.status() WHERE status IN ('isolated', 'disabled', 'standby') OR"
 									  " (cluster_id::text ~ '^%s') IS NOT TRUE", cluster)) == NULL || completes_majority(*conn, cluster, isolated);
-	return server_is_running(login);
+	return strstr(*error, PLACEHOLDER_MESSAGE) == NULL && server_is_running(login);
 }
 
 /* The other nodes go on without the source.  Asks all that the standby knows of, and all that those know of. */

@@ -7,6 +7,9 @@
  * is therefore done by a process beside the final server, which retries until nothing
  * is left to do.  A node only ever changes its own address, so an outdated peer list is harmless.
  *
+ * The process then stays.  It reloads the server when a file of its configuration changes, and
+ * shuts it down if it is too far behind, so that the next start can refill it.
+ *
  *-------------------------------------------------------------------------
  */
 #include "unattended.h"
@@ -25,6 +28,7 @@
 
 #define PAUSE_STEP_MS		250
 #define LONGEST_PAUSE_MS	30000
+#define WATCH_MS			10000	/* between two logins when nothing is left to do */
 #define INHERITED_FILES		256
 
 struct follower
@@ -33,6 +37,9 @@ struct follower
 	int			id;
 	const char *cluster;
 	bool		was_online;
+	bool		is_settled;		/* the cluster has its address and password */
+	bool		has_warned;		/* that it is not refilled */
+	int			refusals;		/* one can be due to a rotation between our two logins */
 	pid_t		server;
 	int			lifeline[2];	/* a pipe whose writing end only the server keeps */
 };
@@ -83,6 +90,81 @@ follow_was_dropped(const struct node_run *r)
 	struct follower f = read_follower(r);
 
 	return was_dropped(&f);
+}
+
+/* Such a peer has a majority without this node, which no longer takes part in the cluster. */
+static bool
+has_online_peer(const struct follower *f)
+{
+	bool		found = false;
+
+	for (int i = 0; i < f->r.npeers && !found; i++)
+	{
+		const char *error;
+		PGconn	   *conn = i != f->r.self ? peer_connect(&f->r, i, f->r.database, &error) : NULL;
+
+		found = node_matches(f, conn, "status = 'online'") && PQserverVersion(conn) / 10000 == f->r.version;
+		PQfinish(conn);
+	}
+	return found;
+}
+
+bool
+follow_needs_refill(const struct node_run *r)
+{
+	struct follower f = read_follower(r);
+
+	return unlink(setup_path(r, "refill")) == 0 && has_online_peer(&f);
+}
+
+/* Local databases are still in service on a disabled node, so only an administrator may give them up. */
+static void
+refill_if_behind(struct follower *f, PGconn *own)
+{
+	struct databases d;
+
+	if (!node_matches(f, own, "status = 'disabled'") || !node_matches(f, own, "mtm.is_too_far_behind()") ||
+		!databases_read(own, &d, PEER_ANSWER_MS))
+		return;
+	if (d.local.n > (text_list_has(&d.local, "postgres") ? 1 : 0))
+	{
+		if (!f->has_warned)
+			warning("node %d is too far behind, but is not refilled because it has local databases: %s", f->id, database_names(&d.local));
+		f->has_warned = true;
+	}
+	else if (has_online_peer(f) && file_write(setup_path(&f->r, "refill"), "", 0600))
+	{
+		progress("node %d is too far behind: shutting down, to get a new copy at the next start", f->id);
+		process_interrupted = kill(f->server, SIGINT) == 0;
+	}
+}
+
+const char *
+follow_former_address(const struct node_run *r)
+{
+	const char *quoted = text_line_value(file_read(text_format("%s/" NODE_RUN_SETTINGS, r->s.dir), true), "cluster_name");
+	const char *address = quoted ? text_format("%.*s", (int) strcspn(quoted + 1, "'"), quoted + 1) : NULL;
+
+	/* A new copy has its source's file. */
+	return address != NULL && strcmp(address, r->peer[r->self].name) != 0 && !path_exists(setup_path(r, "source")) ? address : NULL;
+}
+
+bool
+follow_may_run_at(const struct node_run *r, const char *address)
+{
+	struct follower f = read_follower(r);
+	const char *error;
+	const char *id;
+	PGconn	   *conn;
+
+	if (!peer_parse(address, r->s.port, &f.r.peer[0]))
+		return false;
+	conn = peer_connect(&f.r, 0, r->database, &error);
+	if (conn == NULL)
+		return !placeholder_answered(error) && server_is_running(peer_conninfo(&f.r, 0, r->role, r->database));
+	id = peer_value(conn, "SELECT concat(cluster_id, ' ', my_node_id) FROM mtm.status()");
+	PQfinish(conn);
+	return id == NULL || strcmp(id, text_format("%s %d", f.cluster ? f.cluster : "", f.id)) == 0;
 }
 
 /* A volume that was mounted on the wrong node, or cloned, must not take the member's place */
@@ -162,7 +244,8 @@ follow_once(struct follower *f, const struct server *own)
 	if (!f->was_online && was_dropped(f))
 	{
 		progress("node %d was dropped from the cluster: shutting down, to join again at the next start", f->id);
-		return kill(f->server, SIGINT) == 0;
+		process_interrupted = kill(f->server, SIGINT) == 0;
+		return false;
 	}
 	for (int i = 0; i < f->r.npeers && !f->was_online; i++)
 		if (i != f->r.self)
@@ -174,13 +257,33 @@ follow_once(struct follower *f, const struct server *own)
 	return online && password_follow(&f->r) && settled && (all_know || node_matches(f, own->conn, "mtm.ping()"));
 }
 
+/* is_late: the server has had time to start */
+static void
+visit_server(struct follower *f, bool is_late)
+{
+	const char *error;
+	const struct server own = {peer_connect(&f->r, f->r.self, f->r.database, &error), "this node"};
+
+	f->refusals = own.conn == NULL && connection_wanted_password() ? f->refusals + 1 : 0;
+	if (own.conn != NULL)
+	{
+		refill_if_behind(f, own.conn);
+		if (!f->is_settled && !process_interrupted && (f->is_settled = follow_once(f, &own)))
+			progress("the cluster has this node's address and password");
+	}
+	else if (!f->is_settled && f->refusals > 1)
+		warning("the configured password is not that of role \"%s\"; restart this node with the cluster's current password", f->r.role);
+	else if (!f->is_settled && is_late)
+		warning("could not connect to this node to check its address and password: %s", error);
+	PQfinish(own.conn);
+}
+
 static int
 follow_main(void *arg)
 {
 	struct follower f = *(struct follower *) arg;
 	pid_t		pid = fork();
-	bool		done = false;
-	int			refusals = 0;	/* one can be due to a rotation between our two logins */
+	int			pause_ms = PAUSE_STEP_MS;
 
 	/*
 	 * Continue as an orphan: the postmaster would take the death of a child for the crash of a
@@ -194,26 +297,23 @@ follow_main(void *arg)
 	for (int fd = STDERR_FILENO + 1; fd < INHERITED_FILES; fd++)
 		if (fd != f.lifeline[0])
 			close(fd);
-	for (int pause_ms = PAUSE_STEP_MS; !done && !process_interrupted; pause_ms += pause_ms < LONGEST_PAUSE_MS ? PAUSE_STEP_MS : 0)
+	for (int64_t visit_at = clock_ms() + pause_ms; !process_interrupted; sleep_ms(PAUSE_STEP_MS))
 	{
-		struct text_block *mark = text_mark();
-		struct server own = {.who = "this node"};
-		const char *error;
+		struct text_block *mark;
 
-		sleep_ms(pause_ms);
-		own.conn = peer_connect(&f.r, f.r.self, f.r.database, &error);
-		refusals = own.conn == NULL && connection_wanted_password() ? refusals + 1 : 0;
-		if (own.conn != NULL)
-			done = follow_once(&f, &own);
-		else if (refusals > 1)
-			warning("the configured password is not that of role \"%s\"; restart this node with the cluster's current password", f.r.role);
-		else if (pause_ms >= PEER_ANSWER_MS)
-			warning("could not connect to this node to check its address and password: %s", error);
-		PQfinish(own.conn);
+		if (node_run_reload(&f.r) && setup_write_settings(&f.r))
+		{
+			progress("the configuration has changed: reloading");
+			kill(f.server, SIGHUP);
+		}
+		if (clock_ms() < visit_at)
+			continue;
+		mark = text_mark();
+		visit_server(&f, pause_ms >= PEER_ANSWER_MS);
 		text_release(mark);
+		pause_ms += pause_ms < LONGEST_PAUSE_MS ? PAUSE_STEP_MS : 0;
+		visit_at = clock_ms() + (f.is_settled ? WATCH_MS : pause_ms);
 	}
-	if (done && f.was_online)
-		progress("the cluster has this node's address and password");
 	return 0;
 }
 
@@ -224,5 +324,5 @@ follow_start(const struct node_run *r)
 	pid_t		pid = pipe(f.lifeline) == 0 ? process_start_worker(follow_main, &f) : -1;
 
 	if (pid < 0 || process_wait(pid) != 0 || close(f.lifeline[0]) != 0)
-		warning("could not start the process that applies a new address or password");
+		warning("could not start the process that applies changes of the configuration");
 }

@@ -4,12 +4,14 @@
  *		mtm node run: makes the data directory a node, then becomes its server.
  *
  * U1. Only an empty directory is filled, and only an unfinished copy is discarded.  The
- *	   directory of a node that the cluster has dropped is renamed.
+ *	   directory of a node that is dropped or too far behind is renamed, and so is a snapshot.
  * U2. Only the first peer creates a cluster, and only after all peers have reported
  *	   being empty at the same time.  A peer that does not answer might have data.
  *	   So might a node that is missing from the list, and tries to connect to a peer.
  * U3. An empty node has no vote.  The member that had its address is removed by the
  *	   majority of the others, and only if that address leads to this process.
+ * U4. Data that was last started at another address is not started while its node may
+ *	   still be running there.
  *
  * The next step is always derived from the files and the peers' answers, so the command
  * can be killed at any point.  It ends with exec(), which leaves signals, the log and
@@ -21,7 +23,6 @@
 
 #include <errno.h>
 #include <fnmatch.h>
-#include <pwd.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -41,11 +42,13 @@
 #define LISTEN_MS		3000	/* nodes try to reconnect every second */
 #define FIRST_RETRY_MS	1000
 #define LAST_RETRY_MS	60000
+#define OBSTACLE_MS		30000	/* until the backup repository is read again */
 
 enum contents
 {
 	DIR_EMPTY,
-	DIR_CREATING,				/* initdb has run, but there is no cluster yet */
+	DIR_RESTORING,				/* an unfinished restore of a backup or a snapshot */
+	DIR_CREATING,				/* initdb or that restore has run, but there is no cluster yet */
 	DIR_CREATED,				/* there is one, but its setup was interrupted */
 	DIR_COPYING,				/* an unfinished copy */
 	DIR_JOINING,				/* a copy that is already a member */
@@ -59,6 +62,8 @@ struct plan
 	int			source;			/* peer to copy, or -1 to create the cluster */
 	PGconn	   *lock;			/* see peer_lock() */
 	int64_t		listen_until;	/* no cluster is created before this time */
+	const char *obstacle;		/* see recover_obstacle() */
+	int64_t		obstacle_until;
 };
 
 static bool
@@ -75,6 +80,8 @@ examine(const struct node_run *r)
 
 	if ((access(dir, F_OK) != 0 && errno == ENOENT) || directory_is_empty(dir))
 		return DIR_EMPTY;
+	if (has_file(r->work, "restoring") && !has_file(r->work, "creating"))
+		return DIR_RESTORING;
 	if (has_file(r->s.side, STANDBY_UNFINISHED))
 		return member ? DIR_JOINING : standby_copy_was_replaced(&r->s) ? DIR_FOREIGN : DIR_COPYING;
 	if (has_file(dir, "recovery.signal") || has_file(dir, "standby.signal") || has_file(dir, "backup_label"))
@@ -114,6 +121,26 @@ check_unlisted_nodes(const struct node_run *r, const struct peer_report *reports
 		if (reports[i].wanted)
 			return text_format("an existing cluster is trying to connect to %s; add its nodes to --peers", r->peer[i].name);
 	return clock_ms() < plan->listen_until ? "listening for nodes that are not in --peers" : NULL;
+}
+
+/* Returns NULL if the first peer may create the cluster, and otherwise the reason to wait */
+static const char *
+check_creation(const struct node_run *r, enum contents contents, const struct peer_report *reports, struct plan *plan)
+{
+	const char *reason = check_unlisted_nodes(r, reports, plan);
+
+	if (reason != NULL || contents == DIR_CREATING)
+		return reason;
+	if (clock_ms() >= plan->obstacle_until)
+	{
+		plan->obstacle = recover_obstacle(r, contents == DIR_RESTORING);
+		plan->obstacle_until = clock_ms() + OBSTACLE_MS;
+
+		/* Reading the repository can take long, so U2 is checked again. */
+		if (plan->obstacle == NULL && !others_are_empty(r, reports))
+			return "a peer has restarted";
+	}
+	return plan->obstacle;
 }
 
 /* Returns NULL if there is a source, and otherwise the reason to wait */
@@ -163,14 +190,15 @@ static const char *
 decide(const struct node_run *r, enum contents contents, const char *token, const struct peer_report *reports, struct plan *plan)
 {
 	const struct peer_report *own = &reports[r->self];
+	const bool	is_first_node = contents == DIR_RESTORING || contents == DIR_CREATING;
 	const char *reason;
 
 	plan->source = -1;
 	if (contents == DIR_EMPTY && (own->state != PEER_EMPTY || strcmp(own->identity, token) != 0))
 		return text_format("the address %s does not lead to this process", r->peer[r->self].name);
-	if ((contents == DIR_EMPTY || contents == DIR_CREATING) && r->self == 0 && others_are_empty(r, reports))
-		return check_unlisted_nodes(r, reports, plan);
-	if (contents == DIR_CREATING)
+	if ((contents == DIR_EMPTY || is_first_node) && r->self == 0 && others_are_empty(r, reports))
+		return check_creation(r, contents, reports, plan);
+	if (is_first_node)
 		return "the creation of the cluster can only continue on the first peer, while all others are running and empty";
 	reason = choose_source(r, contents, reports, &plan->source);
 	if (reason == NULL && (plan->lock = peer_lock(r, plan->source, &reason)) != NULL)
@@ -178,14 +206,14 @@ decide(const struct node_run *r, enum contents contents, const char *token, cons
 	return reason;
 }
 
-/* Logs the situation whenever it changes.  false: interrupted, or the directory has changed. */
+/* Logs the situation whenever it changes.  false: interrupted, or the directory or the configuration has changed. */
 static bool
 wait_for_plan(const struct node_run *r, enum contents contents, const char *token, struct plan *plan)
 {
 	char	   *logged = NULL;
 	bool		found = false;
 
-	while (!found && !process_interrupted && examine(r) == contents)
+	while (!found && !process_interrupted && examine(r) == contents && !node_run_files_changed(r))
 	{
 		struct text_block *mark = text_mark();
 		struct peer_report reports[MAX_NODE_ID] = {0};
@@ -225,7 +253,7 @@ stop_setup_server(const struct node_run *r)
 {
 	enum mtm_exit rc = MTM_EXIT_OK;
 
-	if (has_file(r->work, "creating") || has_file(r->work, "source"))
+	if (has_file(r->work, "restoring") || has_file(r->work, "creating") || has_file(r->work, "source"))
 		rc = standby_stop(&r->s, SETUP_TIMEOUT_S);
 
 	/* As process 1 of a container, we inherit that server. */
@@ -244,8 +272,8 @@ carry_out(const struct node_run *r, enum contents contents, const struct plan *p
 	if (plan->source < 0)
 	{
 		progress("all peers are empty: creating a new cluster");
-		if (contents == DIR_EMPTY)
-			rc = setup_initdb(r);
+		if (contents != DIR_CREATING)
+			rc = recover_is_wanted(r) ? recover_data(r) : setup_initdb(r);
 		return rc == MTM_EXIT_OK && !process_interrupted ? setup_create_cluster(r) : rc;
 	}
 	progress("joining the cluster through %s", r->peer[plan->source].name);
@@ -254,7 +282,7 @@ carry_out(const struct node_run *r, enum contents contents, const struct plan *p
 	return rc == MTM_EXIT_OK && !process_interrupted ? setup_join(r, plan->source) : rc;
 }
 
-/* One attempt to make the directory a node.  *retry: a failure may be due to the peers. */
+/* One attempt to make the directory a node.  *retry: a failure may be due to the peers or the repository. */
 static enum mtm_exit
 attempt(const struct node_run *r, enum contents contents, bool *retry)
 {
@@ -282,8 +310,8 @@ attempt(const struct node_run *r, enum contents contents, bool *retry)
 	placeholder_stop(&placeholder);
 	if (planned)
 	{
-		*retry = plan.source >= 0;
 		rc = carry_out(r, contents, &plan);
+		*retry = plan.source >= 0 || (recover_is_wanted(r) && !has_file(r->work, "creating"));
 	}
 
 	/* Under the lock, so that the next node does not count on a server that is about to stop */
@@ -293,24 +321,56 @@ attempt(const struct node_run *r, enum contents contents, bool *retry)
 	return rc;
 }
 
+/* Sets the data of a node aside if it must not be started (U1), or waits until it may (U4) */
 static enum mtm_exit
-make_node(const struct node_run *r)
+review_node(struct node_run *r)
+{
+	const char *former = follow_former_address(r);
+
+	for (bool logged = false; former != NULL && !process_interrupted; logged = true)
+	{
+		struct text_block *mark;
+		bool		may_run;
+
+		if (recover_uses_snapshot(r))
+			return volume_set_aside(r, SNAPSHOT, text_format("this volume is a snapshot of %s", former));
+		mark = text_mark();
+		may_run = follow_may_run_at(r, former);
+		text_release(mark);
+		if (!may_run)
+			break;
+		if (!logged)
+			progress("waiting: this volume is a copy of the node at %s, which may still be running; "
+					 "stop that node, or set --restore to \"" SNAPSHOT "\" for an independent cluster", former);
+		sleep_ms(LISTEN_MS);
+		(void) node_run_reload(r);
+	}
+	if (follow_needs_refill(r))
+		return volume_set_aside(r, "dropped", "this node is too far behind and gets a new copy");
+	if (follow_was_dropped(r))
+		return volume_set_aside(r, "dropped", "this node was dropped from the cluster and joins again");
+	return volume_check_version(r);
+}
+
+static enum mtm_exit
+make_node(struct node_run *r)
 {
 	enum mtm_exit rc = stop_setup_server(r);
 	enum mtm_exit stopped;
 	int			delay_ms = FIRST_RETRY_MS;
 
-	if (rc == MTM_EXIT_OK && examine(r) == DIR_NODE && follow_was_dropped(r))
-		rc = volume_set_aside(r);
+	if (rc == MTM_EXIT_OK && examine(r) == DIR_NODE)
+		rc = review_node(r);
 	while (rc == MTM_EXIT_OK && !process_interrupted && examine(r) != DIR_NODE)
 	{
 		bool		retry;
 
+		(void) node_run_reload(r);
 		rc = attempt(r, examine(r), &retry);
 		if (retry && !process_interrupted && examine(r) != DIR_NODE)
 		{
 			progress("retrying in %d s", delay_ms / 1000);
-			for (int64_t until = clock_ms() + delay_ms; clock_ms() < until && !process_interrupted;)
+			for (int64_t until = clock_ms() + delay_ms; clock_ms() < until && !process_interrupted && !node_run_files_changed(r);)
 				sleep_ms(POLL_MS);
 			delay_ms = delay_ms < LAST_RETRY_MS / 2 ? 2 * delay_ms : LAST_RETRY_MS;
 			rc = MTM_EXIT_OK;
@@ -330,8 +390,6 @@ claim_directory(const struct node_run *r)
 		return fail(MTM_EXIT_REFUSED, "%s is configured in %s: start it with pg_ctlcluster", r->s.dir, r->s.conf);
 	if (path_exists(text_format("%s.rebuild/rebuild.conf", r->s.dir)))
 		return fail(MTM_EXIT_REFUSED, "the rebuild of %s is not finished: run \"mtm node rebuild\" again", r->s.dir);
-	if (getpwuid(geteuid()) == NULL)
-		return fail(MTM_EXIT_CONFIG, "user %d has no name, which PostgreSQL requires: add it to /etc/passwd", (int) geteuid());
 	if ((mkdir(r->work, 0700) != 0 && errno != EEXIST) || stat(r->work, &work) != 0)
 		fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", r->work, strerror(errno));
 	else if (stat(r->s.dir, &data) == 0 && data.st_dev != work.st_dev)
@@ -393,8 +451,23 @@ check_library(const struct node_run *r)
 	return MTM_EXIT_CONFIG;
 }
 
+/* With --config-dir, a correction needs no restart, which a supervisor would delay. */
 static enum mtm_exit
-become_server(const struct node_run *r, char **environment)
+configure_server(struct node_run *r)
+{
+	while (setup_write_settings(r))
+	{
+		if (check_library(r) == MTM_EXIT_OK || process_interrupted)
+			return MTM_EXIT_OK;
+		if (r->config_dir == NULL)
+			break;
+		node_run_wait_for_files(r);
+	}
+	return MTM_EXIT_CONFIG;
+}
+
+static enum mtm_exit
+become_server(struct node_run *r, char **environment)
 {
 	const char *argv[] = {text_format("%s/postgres", r->s.pgbin), "-D", r->s.dir, NULL};
 	struct server_state state;
@@ -405,9 +478,7 @@ become_server(const struct node_run *r, char **environment)
 	if (state.processes > 0 && !server_signal(r->s.dir, SIGKILL, STANDBY_ANSWER_MS))
 		return fail(MTM_EXIT_TIMEOUT, "processes of the previous server in %s did not exit", r->s.dir);
 	server_forget_zombie(r->s.dir);
-	if (!setup_finish_join(r) || !setup_write_settings(r))
-		return MTM_EXIT_CONFIG;
-	if (check_library(r) != MTM_EXIT_OK && !process_interrupted)
+	if (!setup_finish_join(r) || configure_server(r) != MTM_EXIT_OK)
 		return MTM_EXIT_CONFIG;
 	environment = volume_ignore_stale_pid(r, environment);
 	follow_start(r);
@@ -431,10 +502,15 @@ run_node_run(const struct invocation *inv)
 	signal(SIGHUP, SIG_IGN);	/* there is nothing to reload yet */
 	umask(0077);
 	rc = node_run_options(inv, &r);
-	if (rc == MTM_EXIT_OK && geteuid() != r.s.owner)
-		rc = geteuid() == 0 ? process_become_user(r.s.owner) : fail(MTM_EXIT_CONFIG, "%s belongs to another user", r.s.dir);
+	if (rc != MTM_EXIT_OK || process_interrupted)
+		return rc;
+	if (geteuid() != r.s.owner)
+		rc = geteuid() == 0 ? process_become_user(r.s.owner) :
+			fail(MTM_EXIT_CONFIG, "%s belongs to another user; run this command with user ID %u", r.s.dir, r.s.owner);
 	if (rc == MTM_EXIT_OK)
 		rc = claim_directory(&r);
+	if (rc == MTM_EXIT_OK)
+		rc = volume_name_user(&r);
 	if (rc == MTM_EXIT_OK)
 		rc = volume_lock(&r);
 	if (rc == MTM_EXIT_OK && examine(&r) != DIR_EMPTY && examine(&r) != DIR_FOREIGN)

@@ -1,7 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * options.c
- *		Reads the configuration of "mtm node run" from options and the environment.
+ *		Reads the configuration of "mtm node run" from options, the environment and --config-dir.
+ *
+ * That directory has one file per option, like a ConfigMap of Kubernetes.  Its files are polled with
+ * stat(), which also notices a replaced symbolic link, and works on every file system.
  *
  *-------------------------------------------------------------------------
  */
@@ -11,9 +14,12 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include "../base/clock.h"
 #include "../base/files.h"
+#include "../base/process.h"
 #include "../server/conf_text.h"
 #include "../server/sandbox.h"
 #include "../standby/standby_options.h"
@@ -23,19 +29,96 @@
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_."
 #define PEER_SEPARATORS ", \t\r\n"
 #define LONGEST_NAME	63
+#define SETTLE_MS		250		/* an editor empties a file before it writes it */
 
+/* ---- files ---- */
+
+static const char *
+file_stamp(const char *path)
+{
+	struct stat st;
+
+	if (stat(path, &st) != 0)
+		return "none;";
+	return text_format("%llu %lld %lld.%ld;", (unsigned long long) st.st_ino, (long long) st.st_size,
+					   (long long) st.st_ctim.tv_sec, st.st_ctim.tv_nsec);
+}
+
+static const char *
+current_stamp(const struct node_run *r)
+{
+	const char *stamp = "";
+
+	for (int i = 0; i < r->watched.n; i++)
+		stamp = text_format("%s%s", stamp, file_stamp(r->watched.item[i]));
+	return stamp;
+}
+
+/* Call it before the file is read, so that no change is missed */
+static void
+watch(struct node_run *r, const char *path)
+{
+	text_list_add(&r->watched, path);
+	r->stamp = text_format("%s%s", r->stamp, file_stamp(path));
+}
+
+bool
+node_run_files_changed(const struct node_run *r)
+{
+	struct text_block *mark = text_mark();
+	const bool	changed = strcmp(current_stamp(r), r->stamp) != 0;
+
+	text_release(mark);
+	return changed;
+}
+
+/* *text is the option's value, or else its file without trailing white space, or NULL if both are missing or empty */
 static enum mtm_exit
-add_peer(struct node_run *r, const char *word)
+read_value(struct node_run *r, enum option_id id, const char **text)
+{
+	const char *path = r->config_dir ? text_format("%s/%s", r->config_dir, option_defs[id].name) : NULL;
+	int			len;
+
+	*text = option_text(r->inv, id, NULL);
+	if (path == NULL)
+		return MTM_EXIT_OK;
+	watch(r, path);
+	if (!path_exists(path))
+		return MTM_EXIT_OK;
+	if (*text != NULL)
+		return fail(MTM_EXIT_USAGE, "--%s is given both in %s and as an option or variable", option_defs[id].name, path);
+	if ((*text = file_read(path, false)) == NULL)
+		return MTM_EXIT_CONFIG;
+	for (len = (int) strlen(*text); len > 0 && isspace((unsigned char) (*text)[len - 1]);)
+		len--;
+	*text = len > 0 ? text_format("%.*s", len, *text) : NULL;
+	return MTM_EXIT_OK;
+}
+
+/* ---- values ---- */
+
+bool
+peer_parse(const char *word, int default_port, struct peer *peer)
 {
 	bool		bracketed = word[0] == '[';
 	size_t		len = strspn(word + bracketed, bracketed ? NAME_CHARACTERS ":" : NAME_CHARACTERS "-");
 	const char *rest = word + bracketed + len;
-	struct peer peer = {.host = text_format("%.*s", (int) len, word + bracketed),.port = r->s.port};
 
+	*peer = (struct peer) {.host = text_format("%.*s", (int) len, word + bracketed),.port = default_port};
 	if (len == 0 || (bracketed && *rest++ != ']') ||
-		(*rest != '\0' && (*rest != ':' || !text_to_int(rest + 1, 1, 65535, &peer.port))))
+		(*rest != '\0' && (*rest != ':' || !text_to_int(rest + 1, 1, 65535, &peer->port))))
+		return false;
+	peer->name = text_format(bracketed ? "[%s]:%d" : "%s:%d", peer->host, peer->port);
+	return true;
+}
+
+static enum mtm_exit
+add_peer(struct node_run *r, const char *word)
+{
+	struct peer peer;
+
+	if (!peer_parse(word, r->s.port, &peer))
 		return fail(MTM_EXIT_USAGE, "\"%s\" in --peers is not HOST, HOST:PORT or [IPV6]:PORT", word);
-	peer.name = text_format(bracketed ? "[%s]:%d" : "%s:%d", peer.host, peer.port);
 	for (int i = 0; i < r->npeers; i++)
 		if (strcmp(r->peer[i].name, peer.name) == 0)
 			return fail(MTM_EXIT_USAGE, "--peers lists %s twice", peer.name);
@@ -46,16 +129,16 @@ add_peer(struct node_run *r, const char *word)
 }
 
 static enum mtm_exit
-read_peers(const struct invocation *inv, struct node_run *r)
+read_peers(struct node_run *r, const char *text)
 {
+	const struct invocation *inv = r->inv;
 	char		hostname[HOST_NAME_MAX + 1] = "";
 	const char *host = option_text(inv, OPT_NODE_HOST, hostname);
-	char	   *list = text_copy(option_text(inv, OPT_PEERS, ""));
+	char	   *list = text_copy(text ? text : "");
 	const char *word;
 
 	(void) gethostname(hostname, sizeof(hostname) - 1);
-	if (!option_int(inv, OPT_RUN_PORT, DEFAULT_PORT, 1, 65535, &r->s.port))
-		return MTM_EXIT_USAGE;
+	r->npeers = 0;
 	while ((word = strsep(&list, PEER_SEPARATORS)) != NULL)
 		if (word[0] != '\0' && add_peer(r, word) != MTM_EXIT_OK)
 			return MTM_EXIT_USAGE;
@@ -69,15 +152,34 @@ read_peers(const struct invocation *inv, struct node_run *r)
 	return MTM_EXIT_USAGE;
 }
 
-static enum mtm_exit
-read_settings(const struct invocation *inv, struct node_run *r)
+/* The lines of the file "set", without empty ones and comments */
+static int
+setting_lines(const char *text, const char *const **settings)
 {
+	struct text_list lines = {0};
+	char	   *rest = text_copy(text ? text : "");
+
+	for (const char *line; (line = strsep(&rest, "\r\n")) != NULL;)
+	{
+		line += strspn(line, " \t");
+		if (line[0] != '\0' && line[0] != '#')
+			text_list_add(&lines, line);
+	}
+	*settings = lines.item;
+	return lines.n;
+}
+
+static enum mtm_exit
+read_settings(struct node_run *r, const char *text)
+{
+	static const char *const reloaded[] = {"hba_file", "ident_file", "ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", NULL};
 	static const char *const reserved[] = {"port", "data_directory", "config_file", NULL};
 	const char *const *settings;
-	int			n = option_values(inv, OPT_RUN_SET, &settings);
+	int			n = option_given(r->inv, OPT_RUN_SET) ? option_values(r->inv, OPT_RUN_SET, &settings) : setting_lines(text, &settings);
 	const char *addresses = "*";
 
 	r->settings = "";
+	r->cert_file = r->key_file = r->archive_mode = r->archive_command = NULL;
 	for (int i = 0; i < n; i++)
 	{
 		const char *name;
@@ -91,6 +193,8 @@ read_settings(const struct invocation *inv, struct node_run *r)
 		if (conf_drops_library(name, value))
 			return fail(MTM_EXIT_USAGE, "--set %s must list multimaster first", name);
 		r->settings = text_format("%s%s", r->settings, conf_setting(name, value));
+		if (conf_is_one_of(name, reloaded) && value[0] != '\0')
+			watch(r, value[0] == '/' ? value : text_format("%s/%s", r->s.dir, value));
 		if (strcasecmp(name, "listen_addresses") == 0)
 			addresses = value;
 		if (strcasecmp(name, "ssl_cert_file") == 0)
@@ -113,6 +217,52 @@ read_settings(const struct invocation *inv, struct node_run *r)
 		r->settings = text_format("multimaster.http_port = %d\n%s%s", standard_http_port(r->s.port),
 								  conf_setting("multimaster.http_listen_address", addresses), r->settings);
 	return MTM_EXIT_OK;
+}
+
+/* All that can come from files.  After an error, only the watched files are updated. */
+static enum mtm_exit
+read_files(struct node_run *r)
+{
+	struct node_run new = *r;
+	const char *peers = NULL;
+	const char *settings = NULL;
+	enum mtm_exit rc;
+
+	new.watched = (struct text_list) {0};
+	new.stamp = "";
+	if ((rc = read_value(&new, OPT_PEERS, &peers)) == MTM_EXIT_OK &&
+		(rc = read_value(&new, OPT_RUN_SET, &settings)) == MTM_EXIT_OK &&
+		(rc = read_value(&new, OPT_RESTORE, &new.restore)) == MTM_EXIT_OK &&
+		(rc = read_value(&new, OPT_RESTORE_OPTIONS, &new.restore_options)) == MTM_EXIT_OK &&
+		(rc = read_peers(&new, peers)) == MTM_EXIT_OK &&
+		(rc = read_settings(&new, settings)) == MTM_EXIT_OK)
+		*r = new;
+	r->watched = new.watched;
+	r->stamp = new.stamp;
+	return rc;
+}
+
+bool
+node_run_reload(struct node_run *r)
+{
+	const char *before = r->stamp;
+
+	if (!node_run_files_changed(r))
+		return false;
+	for (const char *now; strcmp(now = current_stamp(r), before) != 0 && !process_interrupted; before = now)
+		sleep_ms(SETTLE_MS);
+	if (read_files(r) == MTM_EXIT_OK)
+		return true;
+	warning("the changed configuration is not used");
+	return false;
+}
+
+void
+node_run_wait_for_files(struct node_run *r)
+{
+	progress("waiting: the files in %s must change", r->config_dir);
+	while (!process_interrupted && !node_run_reload(r))
+		sleep_ms(SETTLE_MS);
 }
 
 static enum mtm_exit
@@ -172,23 +322,25 @@ read_variable(struct invocation *inv, enum option_id id)
 enum mtm_exit
 node_run_options(const struct invocation *given, struct node_run *r)
 {
-	struct invocation inv = *given;
+	static struct invocation inv;
 	enum mtm_exit rc = MTM_EXIT_OK;
 
+	inv = *given;
+	r->inv = &inv;
 	for (const enum option_id *id = inv.command->options; *id != OPT_HELP && rc == MTM_EXIT_OK; id++)
 		if (!option_given(&inv, *id))
 			rc = read_variable(&inv, *id);
 	if (rc == MTM_EXIT_OK)
 		rc = choices_from_options(&inv, &r->choices);
-	if (rc == MTM_EXIT_OK)
-		rc = read_peers(&inv, r);
-	if (rc == MTM_EXIT_OK)
-		rc = read_settings(&inv, r);
+	if (rc == MTM_EXIT_OK && !option_int(&inv, OPT_RUN_PORT, DEFAULT_PORT, 1, 65535, &r->s.port))
+		rc = MTM_EXIT_USAGE;
 	if (rc == MTM_EXIT_OK)
 		rc = read_login(&inv, r);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_check_options(&inv, &r->s, &r->timeout_s);
 	r->init_dir = option_text(&inv, OPT_INIT_DIR, NULL);
+	r->after_restore = option_text(&inv, OPT_AFTER_RESTORE, NULL);
+	r->config_dir = option_text(&inv, OPT_CONFIG_DIR, NULL);
 	r->max_rate = option_text(&inv, OPT_MAX_RATE, NULL);
 
 	/* We lock DIR.run instead of DIR, which can be replaced while we run. */
@@ -200,6 +352,15 @@ node_run_options(const struct invocation *given, struct node_run *r)
 	if (r->init_dir != NULL && access(r->init_dir, R_OK | X_OK) != 0)
 		return fail(MTM_EXIT_CONFIG, "--init-dir %s is not a readable directory", r->init_dir);
 	r->init_dir = r->init_dir ? path_resolved(r->init_dir) : NULL;
+	if (r->config_dir != NULL && access(r->config_dir, R_OK | X_OK) != 0)
+		return fail(MTM_EXIT_CONFIG, "--config-dir %s is not a readable directory", r->config_dir);
 	r->work = text_format("%s.run", r->s.dir);
+	rc = read_files(r);
+	if (rc != MTM_EXIT_OK && r->config_dir == NULL)
+		return rc;
+
+	/* A mounted list of peers can be older than this node. */
+	if (rc != MTM_EXIT_OK)
+		node_run_wait_for_files(r);
 	return sandbox_find_pgbin(option_text(&inv, OPT_PGBIN, NULL), &r->s.pgbin);
 }

@@ -35,9 +35,8 @@ password_record(const struct node_run *r)
 	return file_write(setup_path(r, RECORD_FILE), r->password, 0600);
 }
 
-/* Both roles get it in one transaction; the second may be NULL */
-static bool
-set_password(const struct server *s, const char *role, const char *second_role, const char *password)
+bool
+password_set(const struct server *s, const char *role, const char *second_role, const char *password)
 {
 	char	   *verifier = password ? PQencryptPasswordConn(s->conn, password, role, "scram-sha-256") : NULL;
 	const char *roles[] = {role, second_role, NULL};
@@ -61,7 +60,7 @@ make_link_role(const struct server *s)
 	if (peer_value(s->conn, "SELECT to_regrole('" LINK_ROLE "')") == NULL &&
 		server_execute(s, "CREATE ROLE " LINK_ROLE " SUPERUSER LOGIN") != MTM_EXIT_OK)
 		return NULL;
-	return set_password(s, LINK_ROLE, NULL, password) ? password : NULL;
+	return password_set(s, LINK_ROLE, NULL, password) ? password : NULL;
 }
 
 static bool
@@ -125,7 +124,7 @@ password_follow(const struct node_run *r)
 
 	if (ok && strcmp(PQpass(s.conn), r->password) != 0)
 	{
-		ok = password_separate_links(r, &s) && set_password(&s, r->role, superuser_shares_password(r) ? SUPERUSER : NULL, r->password);
+		ok = password_separate_links(r, &s) && password_set(&s, r->role, superuser_shares_password(r) ? SUPERUSER : NULL, r->password);
 		if (ok)
 			progress("the password was changed in the whole cluster");
 	}

@@ -23,12 +23,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "../../core/base/placeholder.h"
 #include "../base/clock.h"
 #include "../base/process.h"
 #include "../server/connection.h"
 
-#define MESSAGE				"this node has no data yet and is waiting for its peers"
-#define WANTED_MESSAGE		"; a cluster is trying to connect to it"
 #define WANTED_MS			10000
 #define DIGEST_BYTES		8
 #define CLIENT_TIMEOUT_US	500000
@@ -62,19 +61,19 @@ message_prefix(const struct node_run *r, int peer)
 	SHA256((const unsigned char *) text, strlen(text), digest);
 	for (int i = 0; i < DIGEST_BYTES; i++)
 		hex = text_format("%s%02x", hex, digest[i]);
-	return text_format(MESSAGE " (%s/", hex);
+	return text_format(PLACEHOLDER_MESSAGE " (%s/", hex);
 }
 
 bool
 placeholder_answered(const char *error)
 {
-	return strstr(error, MESSAGE) != NULL;
+	return strstr(error, PLACEHOLDER_MESSAGE) != NULL;
 }
 
 bool
 placeholder_is_wanted(const char *error)
 {
-	return strstr(error, WANTED_MESSAGE) != NULL;
+	return strstr(error, PLACEHOLDER_WANTED) != NULL;
 }
 
 const char *
@@ -201,7 +200,7 @@ placeholder_start(const struct node_run *r, struct placeholder *p)
 	if (p->token == NULL)
 		return fail(MTM_EXIT_INTERNAL, "could not get random bytes");
 	service.response = error_response(text_format("%s%s)", message_prefix(r, r->self), p->token));
-	service.wanted_response = error_response(text_format("%s%s)" WANTED_MESSAGE, message_prefix(r, r->self), p->token));
+	service.wanted_response = error_response(text_format("%s%s)" PLACEHOLDER_WANTED, message_prefix(r, r->self), p->token));
 	service.listener = port_listen(r->s.port);
 	if (service.listener < 0)
 		return fail(MTM_EXIT_CONFIG, "could not listen on port %d: %s", r->s.port, strerror(errno));

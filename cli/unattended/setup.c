@@ -11,6 +11,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +20,7 @@
 #include "../base/clock.h"
 #include "../base/files.h"
 #include "../base/process.h"
+#include "../cluster/cluster_create.h"
 #include "../server/conf_text.h"
 #include "../server/connection.h"
 #include "../server/server_sql.h"
@@ -46,9 +48,8 @@ setup_path(const struct node_run *r, const char *name)
 	return text_format("%s/%s", r->work, name);
 }
 
-/* Waits for a child, and passes a shutdown request on to it */
-static int
-wait_for_child(pid_t pid)
+int
+setup_wait(pid_t pid)
 {
 	bool		signaled = false;
 	int			code;
@@ -80,7 +81,7 @@ static enum mtm_exit
 run_subcommand(const struct node_run *r, const char **argv)
 {
 	struct subcommand c = {r->password, argv};
-	int			code = wait_for_child(process_start_worker(subcommand_main, &c));
+	int			code = setup_wait(process_start_worker(subcommand_main, &c));
 
 	return code <= MTM_EXIT_INTERNAL ? (enum mtm_exit) code : MTM_EXIT_INTERNAL;
 }
@@ -100,6 +101,20 @@ is_automatic(const char *command)
 	return command != NULL && strstr(command, BACKUP_COMMAND) != NULL && !archive_stores(command, "");
 }
 
+static bool
+is_enabled(const char *archive_mode)
+{
+	static const char *const enabled[] = {"on", "always", "true", "yes", "1", NULL};
+
+	return conf_is_one_of(archive_mode, enabled);
+}
+
+bool
+setup_has_automatic_backups(const struct node_run *r)
+{
+	return is_automatic(r->archive_command) && (r->archive_mode == NULL || is_enabled(r->archive_mode));
+}
+
 /*
  * Makes the override of setup_finish_join() follow --set, between no archiving and automatic
  * backups, which are safe on any copy.  ALTER SYSTEM moves the line that it sets to the end
@@ -108,14 +123,13 @@ is_automatic(const char *command)
 static bool
 follow_archiving(const struct node_run *r)
 {
-	static const char *const enabled[] = {"on", "always", "true", "yes", "1", NULL};
 	const char *path = text_format("%s/postgresql.auto.conf", r->s.dir);
 	const char *text = file_read(path, true);
 	const char *previous = file_read(text_format("%s/" NODE_RUN_SETTINGS, r->s.dir), true);
 	const char *quoted = text_line_value(text, "archive_command");
 	bool		on = text != NULL && previous != NULL && is_automatic(quoted) && strstr(previous, quoted) != NULL &&
 		strstr(text, text_format("archive_mode = 'on'\narchive_command = %s\narchive_library = ''\n", quoted)) != NULL;
-	bool		wanted = is_automatic(r->archive_command) && (r->archive_mode ? conf_is_one_of(r->archive_mode, enabled) : on);
+	bool		wanted = is_automatic(r->archive_command) && (r->archive_mode ? is_enabled(r->archive_mode) : on);
 	const char *command = wanted ? r->archive_command : NULL;
 
 	if (text == NULL || (!on && strstr(text, archive_override("", NULL)) == NULL))
@@ -139,8 +153,9 @@ setup_write_settings(const struct node_run *r)
 	const char *settings = text_format("# Rewritten by \"mtm node run\" at every start.\nport = %d\nunix_socket_directories = '/tmp'\n%s%s%s",
 									   r->s.port, conf_setting("include_if_exists", socket),
 									   conf_setting("cluster_name", r->peer[r->self].name), r->settings);
+	const char *local = text_format("%smtm.node_run = on\n", conf_setting("unix_socket_directories", text_format("\"%s\"", r->work)));
 
-	if (text == NULL || !write_if_changed(socket, conf_setting("unix_socket_directories", text_format("\"%s\"", r->work))) ||
+	if (text == NULL || !write_if_changed(socket, local) ||
 		!follow_archiving(r) || !write_if_changed(text_format("%s/" NODE_RUN_SETTINGS, r->s.dir), settings))
 		return false;
 	if (include != NULL && strcmp(include, INCLUDE_LINE) == 0)
@@ -150,9 +165,8 @@ setup_write_settings(const struct node_run *r)
 	return conf_rewrite(path, text_format("%s" INCLUDE_LINE, text));
 }
 
-/* Makes all earlier changes to DIR and DIR.run durable */
-static bool
-flush_volume(const struct node_run *r)
+bool
+setup_flush(const struct node_run *r)
 {
 	int			fd = open(r->work, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	bool		ok = fd >= 0 && syncfs(fd) == 0;
@@ -162,6 +176,13 @@ flush_volume(const struct node_run *r)
 	if (fd >= 0)
 		close(fd);
 	return ok;
+}
+
+bool
+setup_forget_earlier_data(const struct node_run *r)
+{
+	return path_remove(setup_path(r, "source")) && path_remove(setup_path(r, "creating")) && path_remove(setup_path(r, "restoring")) &&
+		standby_clear_side(&r->s, STANDBY_UNFINISHED);
 }
 
 /* rename() cannot replace a directory that contains anything (U1) */
@@ -177,10 +198,9 @@ setup_initdb(const struct node_run *r)
 	};
 	int			code;
 
-	if (!path_remove(staging) || !path_remove(setup_path(r, "source")) || !standby_clear_side(&r->s, STANDBY_UNFINISHED) ||
-		!file_write(password, r->password, 0600))
+	if (!path_remove(staging) || !setup_forget_earlier_data(r) || !file_write(password, r->password, 0600))
 		return MTM_EXIT_CONFIG;
-	code = wait_for_child(process_start(argv, log));
+	code = setup_wait(process_start(argv, log));
 	unlink(password);
 	if (code != 0)
 		return fail(MTM_EXIT_CONFIG, "initdb failed: %s", file_tail(log, 5));
@@ -189,7 +209,7 @@ setup_initdb(const struct node_run *r)
 					 text_format("superuser_reserved_connections = %d\n", r->npeers + 2)) ||
 		!file_append(text_format("%s/pg_hba.conf", staging), "host all all all scram-sha-256\n") ||
 		(r->choices.standard && !file_append(text_format("%s/postgresql.auto.conf", staging), conf_setting(STANDARD_SETTING, "on"))) ||
-		!file_write(setup_path(r, "creating"), "", 0600) || !flush_volume(r))
+		!file_write(setup_path(r, "creating"), "", 0600) || !setup_flush(r))
 		return MTM_EXIT_CONFIG;
 	if (rename(staging, r->s.dir) != 0)
 	{
@@ -197,12 +217,12 @@ setup_initdb(const struct node_run *r)
 		unlink(setup_path(r, "creating"));
 		return MTM_EXIT_CONFIG;
 	}
-	return flush_volume(r) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+	return setup_flush(r) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 
 /* "mtm cluster create" would neither wait for the node nor set the level when it is repeated after a crash */
 static enum mtm_exit
-configure_cluster(const struct node_run *r)
+configure_cluster(const struct node_run *r, bool restored)
 {
 	const char *error;
 	struct server s = {peer_connect(r, r->self, r->database, &error), r->peer[r->self].name};
@@ -211,10 +231,15 @@ configure_cluster(const struct node_run *r)
 	if (s.conn == NULL)
 		return fail(MTM_EXIT_CONNECT, "could not connect to %s: %s", s.who, error);
 	(void) connection_wait(s.conn, "SELECT nullif(status, 'online') FROM mtm.status()", r->timeout_s * 1000);
-	rc = r->choices.consistency != NULL ? server_execute(&s, set_consistency_sql(r->choices.consistency)) : MTM_EXIT_OK;
+
+	/* A restored cluster has inherited its choices. */
+	if (restored)
+		rc = successor_finish(&s);
+	else
+		rc = r->choices.consistency != NULL ? server_execute(&s, set_consistency_sql(r->choices.consistency)) : MTM_EXIT_OK;
 	if (rc == MTM_EXIT_OK && !password_separate_links(r, &s))
 		rc = MTM_EXIT_CONFIG;
-	if (rc == MTM_EXIT_OK && r->choices.all_databases)
+	if (rc == MTM_EXIT_OK && r->choices.all_databases && !restored)
 		rc = databases_replicate_all(&s, SETUP_TIMEOUT_S * 1000);
 	PQfinish(s.conn);
 	return rc;
@@ -230,34 +255,35 @@ program_main(void *arg)
 	return fail(MTM_EXIT_CONFIG, "could not run %s: %s", c->argv[0], strerror(errno));
 }
 
-/* Runs the SQL files of --init-dir that an earlier attempt has not completed */
+/* Runs an SQL file, unless an earlier attempt has completed it */
 static enum mtm_exit
-run_scripts(const struct node_run *r)
+run_script(const struct node_run *r, const char *path, const char *completed)
 {
-	const char *completed = file_read(setup_path(r, "creating"), false);
+	const char *line = text_format("/%s\n", basename(path));
+	const char *argv[] = {
+		text_format("%s/psql", r->s.pgbin), "-Xqw", "-v", "ON_ERROR_STOP=1", "-f", path,
+		"-d", peer_conninfo(r, r->self, SUPERUSER, r->database), NULL
+	};
+	struct subcommand c = {r->password, argv};
+
+	if (strstr(completed, line) != NULL)
+		return MTM_EXIT_OK;
+	progress("running %s", path);
+	if (setup_wait(process_start_worker(program_main, &c)) != 0)
+		return fail(MTM_EXIT_CONFIG, "%s failed; the next start runs it again from the beginning", path);
+	return file_append(setup_path(r, "creating"), line) && setup_flush(r) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
+}
+
+static enum mtm_exit
+run_init_scripts(const struct node_run *r, const char *completed)
+{
 	const char **name = directory_names(r->init_dir);
+	enum mtm_exit rc = name != NULL ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 
-	if (completed == NULL || name == NULL)
-		return MTM_EXIT_CONFIG;
-	for (; *name != NULL; name++)
-	{
-		const char *path = text_format("%s/%s", r->init_dir, *name);
-		const char *line = text_format("/%s\n", *name);
-		const char *argv[] = {
-			text_format("%s/psql", r->s.pgbin), "-Xqw", "-v", "ON_ERROR_STOP=1", "-f", path,
-			"-d", peer_conninfo(r, r->self, SUPERUSER, r->database), NULL
-		};
-		struct subcommand c = {r->password, argv};
-
-		if (strstr(line, ".sql\n") == NULL || strstr(completed, line) != NULL)
-			continue;
-		progress("running %s", path);
-		if (wait_for_child(process_start_worker(program_main, &c)) != 0)
-			return fail(MTM_EXIT_CONFIG, "%s failed; the next start runs it again from the beginning", path);
-		if (!file_append(setup_path(r, "creating"), line) || !flush_volume(r))
-			return MTM_EXIT_CONFIG;
-	}
-	return MTM_EXIT_OK;
+	for (; rc == MTM_EXIT_OK && *name != NULL; name++)
+		if (fnmatch("*.sql", *name, 0) == 0)
+			rc = run_script(r, text_format("%s/%s", r->init_dir, *name), completed);
+	return rc;
 }
 
 enum mtm_exit
@@ -268,11 +294,13 @@ setup_create_cluster(const struct node_run *r)
 		"mtm", "cluster", "create", text_format("node1=%s", peer_conninfo(r, r->self, SUPERUSER, r->database)),
 		"--role", r->role, "--password-file", password, "--yes", "--quiet", NULL
 	};
+	const char *completed = file_read(setup_path(r, "creating"), false);
+	const bool	restored = completed != NULL && strncmp(completed, RESTORED_LINE, strlen(RESTORED_LINE)) == 0;
 	struct standby s = r->s;
 	enum mtm_exit rc;
 
 	s.log = setup_path(r, "setup.log");
-	if (!setup_write_settings(r))
+	if (completed == NULL || !recover_finish(r) || !setup_write_settings(r))
 		return MTM_EXIT_CONFIG;
 
 	/* Health checks use the socket or the endpoint, and must not mistake this server for the final one. */
@@ -281,14 +309,16 @@ setup_create_cluster(const struct node_run *r)
 		rc = file_write(password, r->password, 0600) ? run_subcommand(r, argv) : MTM_EXIT_CONFIG;
 	unlink(password);
 	if (rc == MTM_EXIT_OK)
-		rc = configure_cluster(r);
-	if (rc == MTM_EXIT_OK && r->init_dir != NULL)
-		rc = run_scripts(r);
+		rc = configure_cluster(r, restored);
+	if (rc == MTM_EXIT_OK && !restored && r->init_dir != NULL)
+		rc = run_init_scripts(r, completed);
+	if (rc == MTM_EXIT_OK && restored && r->after_restore != NULL)
+		rc = run_script(r, r->after_restore, completed);
 
 	/* Stop first: without the marker, the next run would take the server for someone else's. */
 	if (rc == MTM_EXIT_OK)
 		rc = standby_stop(&s, SETUP_TIMEOUT_S);
-	if (rc == MTM_EXIT_OK && (!path_remove(setup_path(r, "creating")) || !flush_volume(r)))
+	if (rc == MTM_EXIT_OK && (!path_remove(setup_path(r, "creating")) || !setup_flush(r)))
 		rc = MTM_EXIT_CONFIG;
 	return rc;
 }
@@ -305,7 +335,8 @@ setup_join(const struct node_run *r, int source)
 	/* DIR.mtm may describe a data directory that has been removed since */
 	if (!path_exists(text_format("%s/" STANDBY_UNFINISHED, r->s.side)) && !standby_clear_side(&r->s, STANDBY_CONF))
 		return MTM_EXIT_CONFIG;
-	if (!path_remove(setup_path(r, "creating")) || !file_write(setup_path(r, "source"), r->peer[source].name, 0600) ||
+	if (!path_remove(setup_path(r, "creating")) || !path_remove(setup_path(r, "restoring")) ||
+		!file_write(setup_path(r, "source"), r->peer[source].name, 0600) ||
 		!file_write(setup_path(r, NODE_RUN_SETTINGS),
 					r->cert_file ? text_format(NODE_RUN_CERT " = %s\n" NODE_RUN_CERT "_key = %s\n%s", r->cert_file,
 											   r->key_file ? r->key_file : "", r->settings) : r->settings, 0600))
@@ -339,5 +370,5 @@ setup_finish_join(const struct node_run *r)
 			text = file_append(text_format("%s/postgresql.conf", r->s.dir), line) ? conf_without(text, names) : NULL;
 	}
 	return text != NULL && file_write(path, archive_override(text, archive_automatic_command(&r->s)), 0600) &&
-		flush_volume(r) && path_remove(setup_path(r, NODE_RUN_SETTINGS)) && path_remove(marker);
+		setup_flush(r) && path_remove(setup_path(r, NODE_RUN_SETTINGS)) && path_remove(marker);
 }

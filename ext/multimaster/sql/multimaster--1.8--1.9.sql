@@ -34,6 +34,12 @@ COMMENT ON TABLE mtm.hba_restores IS 'requests of "mtm config hba restore" to no
 CREATE TRIGGER restore_hba AFTER INSERT ON mtm.hba_restores FOR EACH ROW EXECUTE FUNCTION mtm.hba_restore_requested();
 ALTER TABLE mtm.hba_restores ENABLE REPLICA TRIGGER restore_hba;
 
+-- ---- mtm node run ----
+
+CREATE FUNCTION mtm.is_too_far_behind() RETURNS bool
+AS 'MODULE_PATHNAME', 'mtm_is_too_far_behind' LANGUAGE C VOLATILE;
+COMMENT ON FUNCTION mtm.is_too_far_behind IS 'is this node disabled because it has missed more of the Raft log than is kept?';
+
 -- ---- initial privileges; this section must be the last one ----
 
 -- PostgreSQL does not record privileges that come from ALTER DEFAULT PRIVILEGES as initial, so pg_dump

@@ -1,7 +1,7 @@
 # "mtm node run" forms one cluster, refills empty volumes, and never overrides a node that has data.
 #
 #	MTM_TEST_REPEATS	how often a cluster is formed, with and without a crash (default: 1)
-#	MTM_TEST_PART		"changes" or "volumes" runs only that half
+#	MTM_TEST_PART		"changes" or "volumes" runs only that half.  "files" tests --config-dir, refills and restores instead.
 
 use strict;
 use warnings;
@@ -9,6 +9,7 @@ use warnings;
 use File::Path qw(remove_tree);
 use FindBin;
 use lib "$FindBin::Bin/..";
+use MtmCluster ();
 use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program short_tempdir);
 use MtmVerdict qw($SEED);
@@ -62,10 +63,11 @@ sub start
 	delete $ENV{PGPASSWORD};
 	@ENV{qw(MTM_PEERS MTM_HOST MTM_DATABASE MTM_PASSWORD MTM_SET)} = (join(',', @peers), $host{$n}, 'shop', $password,
 		"max_connections=133\nwork_mem=${n}MB\nmultimaster.heartbeat_recv_timeout=3s\n");
+	delete @ENV{qw(MTM_PEERS MTM_SET)} if $ENV{MTM_CONFIG_DIR};
 	$ENV{MTM_STANDARD} = 'on';
 	$ENV{MTM_DIR} = "$top/$n/data";
 	exec(@owner ? ('setpriv', "--reuid=$owner[0]", "--regid=$owner[1]", '--clear-groups') : (),
-		"$top/mtm", qw(node run --port), $base + $n, @options) or POSIX::_exit(127);
+		"$top/mtm", qw(node run), (grep { $_ eq '--port' } @options) ? () : ('--port', $base + $n), @options) or POSIX::_exit(127);
 }
 
 # Returns the wait status
@@ -147,6 +149,127 @@ sub scale_down
 }
 
 my $part = $ENV{MTM_TEST_PART} // '';
+if ($part eq 'files')
+{
+	local $ENV{MTM_CONFIG_DIR} = my $config = "$top/config";
+	chown @owner, $top if @owner;
+	system(as_server_user('mkdir', $config, "$top/repository")) == 0 or die 'mkdir failed';
+	chomp(my $programs = MtmCluster::postgres_version() > 15 ? qx($FindBin::Bin/../../versions/pgbackrest.sh) : '/usr/bin');
+	local $ENV{PATH} = "$programs:$ENV{PATH}";
+	overwrite("$top/pgbackrest.conf", "[global]\nrepo1-path=$top/repository\nlock-path=$top/lock\nlog-level-file=off\nstart-fast=y\ncompress-type=lz4\n");
+	my $rules = "local all all peer\nhost all,replication all all scram-sha-256\n";
+	my $settings = join "\n", '# a comment', '', "hba_file = '$top/rules'", 'archive_mode=on',
+	  "archive_command=PGBACKREST_CONFIG=$top/pgbackrest.conf $top/mtm backup pgbackrest-push %p",
+	  map { "multimaster.$_" } qw(heartbeat_recv_timeout=3s max_log_size=64MB log_keep_size=16MB writeset_compression=off);
+	overwrite("$top/rules", $rules);
+	chmod 0444, "$top/rules";
+	overwrite("$config/set", $settings);
+	overwrite("$config/peers", "@peers[ 0, 1 ]\n");
+	$rows = 0;
+	start(3);
+	await_output(3, qr/does not list this node.*waiting: the files/s);
+	overwrite("$config/peers", join "\n", @peers);
+	start($_) for 1, 2;
+	check_cluster('read-only rules, and a list that was late');
+	is(value(3, 'SHOW hba_file'), "$top/rules", 'a copy uses those rules');
+
+	overwrite("$config/set", "$settings\nwork_mem=9MB\n");
+	await('a setting is reloaded', sub { !grep { value($_, 'SHOW work_mem') ne '9MB' } 1 .. 3 });
+	overwrite("$config/set", "nonsense\n");
+	await_output(1, qr/the changed configuration is not used/);
+	is(value(1, 'SHOW work_mem'), '9MB', 'an invalid file changes nothing');
+	overwrite("$config/set", $settings);
+	await('a removed setting is reset', sub { value(1, 'SHOW work_mem') eq '4MB' });
+	chmod 0644, "$top/rules";
+	overwrite("$top/rules", "host all nobody all reject\n$rules");
+	chmod 0444, "$top/rules";
+	await('a rule is reloaded', sub { join('', psql(uri(2) . ' user=nobody', 'SELECT')) =~ /rejects connection/ });
+
+	stop(3, 'INT');
+	await('the status notices', sub { mtm('status', '-d', uri(1)) =~ /Start its server \(the container or service of.*with an empty volume/s });
+	my $version = slurp("$top/3/data/PG_VERSION");
+	overwrite("$top/3/data/PG_VERSION", "14\n");
+	start(3);
+	is(stop(3, 0) >> 8, 2, 'data of another major version is refused');
+	like(output(3), qr/has data of PostgreSQL 14, but/, 'with the reason');
+	overwrite("$top/3/data/PG_VERSION", $version);
+
+	overwrite("$config/set", "$settings\nwork_memm=1MB\n");
+	start(3);
+	await_output(3, qr/work_memm.*waiting: the files/s);
+	overwrite("$config/set", $settings);
+	check_cluster('a corrected setting');
+	stop(3, 'INT');
+
+	psql_ok(uri(1), 'CREATE TABLE bulk (v text)', 'ALTER TABLE bulk ALTER v SET STORAGE EXTERNAL');
+	psql_ok(uri(1), "INSERT INTO bulk SELECT repeat('x', 1000000) FROM generate_series(1, 10)", 'TRUNCATE bulk') for 1 .. 10;
+	await('the log is trimmed', sub { !grep { value($_, 'CHECKPOINT; SELECT log_first > 1 FROM mtm.status()') !~ /t$/ } 1, 2 });
+	start(3);
+	is(stop(3, 0), 0, 'a node that is too far behind shuts down');
+	start(3);
+	check_cluster('refilled');
+	ok(-e "$top/3/data.dropped/PG_VERSION", 'its old data is kept');
+
+	# The copy has another port
+	my ($original, $copied) = ($base + 3, $rows);
+	stop(3, 'INT');
+	system('cp', '-a', "$top/3", "$top/4") == 0 or die 'cp failed';
+	start(3);
+	check_cluster('after a snapshot');
+	{
+		local $ENV{MTM_CONFIG_DIR} = "$top/4/config";
+		local $ENV{MTM_AFTER_RESTORE} = "$top/4/script";
+		my $port = free_ports(1);
+		system(as_server_user('mkdir', $ENV{MTM_CONFIG_DIR})) == 0 or die 'mkdir failed';
+		overwrite("$top/4/config/peers", "127.0.0.1:$port");
+		overwrite("$top/4/script", 'INSERT INTO t VALUES (-1)');
+		$host{4} = '127.0.0.1';
+		start(4, '--port', $port);
+		await_output(4, qr/waiting: this volume is a copy of the node at 127.0.0.1:$original/);
+		overwrite("$top/4/config/restore", "snapshot\n");
+		settled(4);
+		my $uri = uri(4) . " port=$port";
+		is(psql_ok($uri, 'SELECT count(*), min(id) FROM t'), ($copied + 1) . '|-1', 'it becomes a cluster of its own on request');
+		stop(4, 'INT');
+		start(4, '--port', $port);
+		settled(4);
+		unlike(output(4), qr/snapshot/, 'only once');
+		wipe(4);
+	}
+	is(value(1, 'SELECT count(*) FROM t WHERE id < 0'), 0, 'the original is not affected');
+
+	wipe(1, 2);
+	start($_) for 1, 2;
+	await_output($_, qr/waiting: a cluster exists, but no node is online/) for 1, 2;
+	mtm_ok('a quorum is forced beside empty nodes', qw(cluster force-quorum --yes -d), uri(3));
+	check_cluster('they are refilled');
+
+	for my $n (1 .. 3)
+	{
+		await("node $n has a backup", sub { value($n, "SELECT pg_switch_wal(); SELECT pg_read_file('pg_multimaster/backup')") =~ /finished = [1-9]/ });
+	}
+	stop($_, 'INT') for 1 .. 3;
+	wipe(1 .. 3);
+	start($_) for 1 .. 3;
+	await_output(1, qr/waiting: all volumes are empty, but the repository has backups/);
+	overwrite("$config/restore", 'yesterday');
+	await_output(1, qr/yesterday.*retrying/s);
+	overwrite("$config/restore", 'latest');
+	await_output(1, qr/replaying the WAL/);
+	stop(1, 'KILL');
+	use_password("new $password");
+	restart(2, 3);
+	start(1);
+	check_cluster('an interrupted restore with a new password');
+
+	wipe(1 .. 3);
+	overwrite("$config/restore", 'none');
+	$rows = 0;
+	start($_) for 1 .. 3;
+	check_cluster('an empty cluster on request');
+	done_testing();
+	exit;
+}
 if ($part ne 'volumes')
 {
 	local $ENV{MTM_INIT_DIR} = "$top/init";

@@ -55,7 +55,9 @@ mtm_damaged_pages_remedy(const Findings *f)
 {
 	const char *rebuild = mtm_rebuild_command(f, &f->members[f->my_id]);
 
-	return rebuild != NULL ? psprintf("Rebuild it on its machine: %s --allow-online", rebuild) : "Remove the node and join a new one.";
+	if (rebuild == NULL)
+		return "Remove the node and join a new one.";
+	return psprintf("Rebuild it on its machine: %s%s", rebuild, mtm_runs_unattended() ? "" : " --allow-online");
 }
 
 static void

@@ -196,8 +196,9 @@ diagnose_rebuilds(Findings *f)
 			continue;
 		problem = mtm_problem(f, "rebuild_unfinished", MTM_OUTAGE, id, "The rebuild of node %d%s has not finished.",
 							  id, addresses[id] ? psprintf(" (%s)", addresses[id]) : "");
-		problem->remedy = psprintf("Unless it is still running, repeat it on that machine, or restart mtm node run there: %s",
-								   mtm_rebuild_command(f, &(MtmMemberStatus) {.id = id}));
+		problem->remedy = mtm_runs_unattended() ? "It continues by itself while its container or service runs. See the log there." :
+			psprintf("Unless it is still running, repeat it on that machine, or restart mtm node run there: %s",
+					 mtm_rebuild_command(f, &(MtmMemberStatus) {.id = id}));
 		if (MyDatabaseId == mtm_shared->database_oid)
 			problem->if_lost = psprintf("ALTER DATABASE %s RESET " MTM_REBUILD_SETTING, quote_identifier(mtm_shared->database), id);
 	}

@@ -45,6 +45,7 @@ extern void mtm_diagnose_minor_versions(Findings *f);
 extern const char *mtm_damaged_pages_remedy(const Findings *f);
 
 /* members.c */
+extern bool mtm_runs_unattended(void);
 extern char *mtm_rebuild_command(const Findings *f, const MtmMemberStatus *m);
 
 /* resources.c */

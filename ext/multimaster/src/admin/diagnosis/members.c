@@ -18,6 +18,7 @@
 #include "libpq-fe.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
 #include "utils/timestamp.h"
 
 #include "admin/functions/admin.h"
@@ -26,6 +27,7 @@
 #include "base/user_code/shield.h"
 #include "consensus/commit_order/turn.h"
 #include "consensus/worker/consensus.h"
+#include "core/base/placeholder.h"
 #include "replication/async_merge/merge.h"
 #include "replication/changes/replay.h"
 #include "replication/commit/commit.h"
@@ -107,6 +109,13 @@ has_known_damage(const MtmMemberStatus *m)
 	return m->figures.has_damaged_pages || m->figures.divergence.quarantined || m->figures.divergence.stopped_at != 0;
 }
 
+/* Is this node started by "mtm node run"?  The others are then assumed to be, too. */
+bool
+mtm_runs_unattended(void)
+{
+	return GetConfigOption("mtm.node_run", true, false) != NULL;
+}
+
 /*
  * To be run on the member's machine.  The source is another node, preferably one that is
  * online.  NULL in an asynchronous cluster, whose nodes leave and join again instead.
@@ -119,6 +128,8 @@ mtm_rebuild_command(const Findings *f, const MtmMemberStatus *m)
 
 	if (f->part_command[m->id] != NULL)
 		return NULL;
+	if (mtm_runs_unattended())
+		return "stop the node, and start it with an empty volume";
 	if (!f->logged_in)
 		return psprintf("mtm node rebuild %d", m->id);
 	for (const MtmMemberStatus *other = &f->members[1]; other <= &f->members[MTM_MAX_NODES]; other++)
@@ -156,9 +167,17 @@ replace_remedy(const Findings *f, const MtmMemberStatus *m)
 }
 
 static char *
+service_command(const MtmMemberStatus *m, const char *verb)
+{
+	if (mtm_runs_unattended() && !m->referee)
+		return psprintf("the container or service of %s", host_of(m));
+	return psprintf("on %s: systemctl %s postgresql", host_of(m), verb);
+}
+
+static char *
 restart_remedy(const MtmMemberStatus *m)
 {
-	return psprintf("Fix the cause and restart its server (on %s: systemctl restart postgresql).", host_of(m));
+	return psprintf("Fix the cause and restart its server (%s).", service_command(m, "restart"));
 }
 
 static char *
@@ -253,6 +272,11 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 		if (mtm_cause_needs_rebuild(cause->cause))
 			return;
 	}
+	else if (strstr(cause->error, PLACEHOLDER_MESSAGE) != NULL)
+	{
+		problem = mtm_problem(f, "unreachable", MTM_OUTAGE, m->id, "%s has lost its data, and waits for a copy.", who);
+		problem->remedy = "It is refilled as soon as the other nodes have a majority. If this persists, see the log of its container or service.";
+	}
 	else if (cause->fault == MTM_LINK_NOT_LET_IN || cause->fault == MTM_LINK_NO_MEMBER)
 	{
 		problem = mtm_problem(f, "link_rejected", MTM_OUTAGE, m->id, "%s %s, but rejects connections from node %d%s", who,
@@ -267,7 +291,7 @@ report_absent(Findings *f, const MtmMemberStatus *m, const MtmLinkCause *cause)
 							  m->heard_at == 0 ? "has not been seen since this server started. It is not responding" :
 							  psprintf("has not answered for %s", time_span(Max(GetCurrentTimestamp() - m->heard_at, 0) / 1e6)), details);
 		problem->remedy = running ? "Its server is running. Fix the link between it and this node." :
-			psprintf("Start its server (on %s: systemctl start postgresql), or fix the network.%s", host_of(m),
+			psprintf("Start its server (%s), or fix the network.%s", service_command(m, "start"),
 					 m->referee ? " If it is running, see its log; after a change of role or password, call referee.alter_node() there." : "");
 	}
 

@@ -32,6 +32,7 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
+#include "core/base/placeholder.h"
 #include "consensus/worker/consensus.h"
 #include "base/peer/peer.h"
 #include "consensus/commit_order/turn.h"
@@ -113,7 +114,7 @@ mtm_log_end(PG_FUNCTION_ARGS)
 	PG_RETURN_TEXT_P(cstring_to_text(psprintf(UINT64_FORMAT " " UINT64_FORMAT, term, last)));
 }
 
-/* Each address that was tried says that nobody listens there */
+/* Each address that was tried says that nobody listens there, or only a node without data */
 static bool
 refused_everywhere(const char *error)
 {
@@ -125,10 +126,15 @@ refused_everywhere(const char *error)
 	while (*error != '\0')
 	{
 		const char *end = strstr(error, "; ");
-		char	   *part = end ? pnstrdup(error, end - error) : pstrdup(error);
+		char	   *part;
+
+		if (end != NULL && end == strstr(error, PLACEHOLDER_WANTED))
+			end = strstr(end + 1, "; ");
+		part = end ? pnstrdup(error, end - error) : pstrdup(error);
 
 		/* no file may also be a certificate's */
-		if (strstr(part, refused) == NULL && (strstr(part, "/.s.PGSQL.") == NULL || strstr(part, no_socket) == NULL))
+		if (strstr(part, refused) == NULL && strstr(part, PLACEHOLDER_MESSAGE) == NULL &&
+			(strstr(part, "/.s.PGSQL.") == NULL || strstr(part, no_socket) == NULL))
 			return false;
 		error += strlen(part) + (end ? 2 : 0);
 	}

@@ -38,6 +38,7 @@ PG_FUNCTION_INFO_V1(mtm_releases);
 PG_FUNCTION_INFO_V1(mtm_ping);
 PG_FUNCTION_INFO_V1(mtm_my_node_id);
 PG_FUNCTION_INFO_V1(mtm_is_writer);
+PG_FUNCTION_INFO_V1(mtm_is_too_far_behind);
 PG_FUNCTION_INFO_V1(mtm_applied_index);
 PG_FUNCTION_INFO_V1(mtm_last_commit);
 
@@ -461,4 +462,12 @@ mtm_last_commit(PG_FUNCTION_ARGS)
 	if (mtm_last_commit_index() == 0)
 		PG_RETURN_NULL();
 	PG_RETURN_INT64((int64) mtm_last_commit_index());
+}
+
+/* For "mtm node run", which replaces the data of such a node, but not that of one that is disabled for another cause */
+Datum
+mtm_is_too_far_behind(PG_FUNCTION_ARGS)
+{
+	mtm_require_loaded();
+	PG_RETURN_BOOL(mtm_shared->cause == MTM_CAUSE_BEHIND);
 }

@@ -30,7 +30,8 @@ static const struct
 	[MTM_CAUSE_PARTED] = {"parted", MTM_PARTED_REASON},
 	[MTM_CAUSE_SET_BACK] = {"set_back", MTM_SET_BACK_PHRASE},
 	[MTM_CAUSE_COPY] = {"copy", MTM_COPIED_PHRASE},
-	[MTM_CAUSE_UNSTARTED] = {"unstarted"}
+	[MTM_CAUSE_UNSTARTED] = {"unstarted"},
+	[MTM_CAUSE_BEHIND] = {"behind"}
 };
 
 const char *
@@ -57,7 +58,8 @@ mtm_cause_of_reason(const char *name, const char *reason)
 bool
 mtm_cause_needs_rebuild(MtmCause cause)
 {
-	return cause == MTM_CAUSE_REBUILD || cause == MTM_CAUSE_DAMAGED_PAGE || cause == MTM_CAUSE_WRAPAROUND || cause == MTM_CAUSE_SET_BACK;
+	return cause == MTM_CAUSE_REBUILD || cause == MTM_CAUSE_DAMAGED_PAGE || cause == MTM_CAUSE_WRAPAROUND || cause == MTM_CAUSE_SET_BACK ||
+		cause == MTM_CAUSE_BEHIND;
 }
 
 /* For ereport(), in an error that tells a peer why it is refused */

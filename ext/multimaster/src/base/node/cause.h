@@ -28,7 +28,8 @@ typedef enum MtmCause
 	MTM_CAUSE_PARTED,			/* it was removed from an asynchronous cluster */
 	MTM_CAUSE_SET_BACK,			/* an asynchronous node was restored from an older copy, or has merged from one */
 	MTM_CAUSE_COPY,				/* this server is a restored or promoted copy of a node */
-	MTM_CAUSE_UNSTARTED			/* its consensus worker has not started */
+	MTM_CAUSE_UNSTARTED,		/* its consensus worker has not started */
+	MTM_CAUSE_BEHIND			/* it has missed more of the Raft log than is kept */
 } MtmCause;
 
 /* Earlier releases, and the mtm command, look for these words in reasons and errors. */

@@ -143,7 +143,7 @@ static void
 need_rebuild(const char *why)
 {
 	needs_rebuild = true;
-	stop_consensus(MTM_CAUSE_REBUILD, psprintf("this node is too far behind: %s; rebuild needed", why));
+	stop_consensus(MTM_CAUSE_BEHIND, psprintf("this node is too far behind: %s; rebuild needed", why));
 }
 
 /* W7.  If the node file cannot be written, the next worker finds the same cause. */
