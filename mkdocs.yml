@@ -30,6 +30,7 @@ nav:
       - migrate.md
       - cdc.md
       - patroni.md
+      - kubernetes.md
       - containers.md
       - security.md
       - tls.md
