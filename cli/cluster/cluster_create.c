@@ -35,7 +35,7 @@
 /* ---- the command line ---- */
 
 static enum mtm_exit
-password_in_sight(void)
+refuse_password_argument(void)
 {
 	fail(MTM_EXIT_USAGE, "a password on the command line can be seen in the list of processes");
 	hint("Omit the password. It is taken from PGPASSWORD or the password file (PGPASSFILE), or prompted for.");
@@ -59,7 +59,7 @@ take_conninfo(struct creation *c, struct member *m, const char *conninfo)
 	}
 	PQconninfoFree(options);
 	if (conninfo_option(conninfo, "password") != NULL || conninfo_option(conninfo, "sslpassword") != NULL)
-		return password_in_sight();
+		return refuse_password_argument();
 	conninfo = conninfo_expand_service(conninfo);
 	if (conninfo == NULL)
 		return MTM_EXIT_USAGE;

@@ -5,7 +5,7 @@
  *
  * In this order, each step safe to repeat:
  *	 1. preflight.c: connect to all, look, print one table of all that matters;
- *	 2. cluster_create_mend.c: after consent, settings, role, pg_hba.conf, databases;
+ *	 2. cluster_create_prepare.c: after consent, settings, role, pg_hba.conf, databases;
  *	 3. cluster_create_restart.c: restart those whose settings need it;
  *	 4. mtm.init_cluster(), which undoes what it did when it fails, and then the other databases;
  *	 5. compare the definitions, and report what the servers did not have in common.
@@ -161,7 +161,7 @@ extern enum mtm_exit copy_extensions(const struct member *from, const struct mem
 /* In one transaction, and without logging them; NULL or "": nothing */
 extern enum mtm_exit run_statements(const struct server *s, const char *statements);
 
-/* ---- cluster_create_mend.c ---- */
+/* ---- cluster_create_prepare.c ---- */
 /* *password is that of the nodes' role */
 extern enum mtm_exit mend(struct creation *c, const char **password);
 

@@ -10,7 +10,7 @@
  *	 clear		the server ends, the cluster goes on without the node, its number
  *				becomes free, its data goes (all of it, where nothing in it is of use);
  *	 copy		a base backup into the same directory, by what differs if that can be
- *				(refresh.c), which joins as a learner as with "mtm node add";
+ *				(incremental_copy.c), which joins as a learner as with "mtm node add";
  *	 settings	the node's own files of settings come back, and the server starts with them.
  *				Those that Debian has in /etc are not touched: until then the copy has others.
  *				Only then does the node get its vote, and go online.
@@ -49,7 +49,7 @@
 #include "../status/rebuilds.h"
 #include "../status/unreplicated.h"
 #include "inventory.h"
-#include "refresh.h"
+#include "incremental_copy.h"
 #include "run.h"
 
 #define ENDED_TIMEOUT_MS	10000

@@ -26,7 +26,7 @@
 
 /* Until it is neither starting nor stopping; false: not in time, or we were interrupted */
 static bool
-wait_for_rest(const struct server_start *s, struct server_state *state)
+wait_until_up_or_down(const struct server_start *s, struct server_state *state)
 {
 	for (;;)
 	{
@@ -68,7 +68,7 @@ server_start_begin(struct server_start *s)
 	server_inspect(s->data_dir, &state);
 	if (state.stopping)
 		progress("%s is shutting down: waiting for it to exit before starting it", s->name);
-	if (!wait_for_rest(s, &state))
+	if (!wait_until_up_or_down(s, &state))
 		return not_at_rest(s, &state);
 	s->was_running = state.postmaster != 0;
 	if (s->was_running)
@@ -101,7 +101,7 @@ server_start_wait(const struct server_start *s)
 	if (code == 0)
 		return MTM_EXIT_OK;
 	/* somebody else's may have come first */
-	if (wait_for_rest(s, &state) && state.postmaster != 0)
+	if (wait_until_up_or_down(s, &state) && state.postmaster != 0)
 		return MTM_EXIT_OK;
 	if (state.postmaster != 0 && process_interrupted)
 		return not_at_rest(s, &state);

@@ -63,7 +63,7 @@ extern bool data_clear(const char *dir);
 extern const char *data_version_directory(const struct primary *p);
 extern bool data_clear_tablespaces(const char *dir, const struct primary *p);
 
-/* ---- data_strays.c ---- */
+/* ---- data_unknown_files.c ---- */
 
 /* As relative paths; ends with NULL */
 extern const char **data_strays(const char *dir);

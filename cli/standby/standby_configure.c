@@ -371,7 +371,7 @@ standby_renew_configuration(struct standby *s, const struct primary *p)
  * root are that role.
  */
 static enum mtm_exit
-let_us_in(const struct standby *s)
+add_local_hba_rule(const struct standby *s)
 {
 	const char *role = conninfo_option(s->primary, "user");
 	const struct passwd *pw = getpwuid(geteuid());
@@ -391,7 +391,7 @@ let_us_in(const struct standby *s)
 
 /* Whom it follows: over whatever came with the copy */
 static bool
-write_following(const struct standby *s, const struct primary *p)
+write_primary_conninfo(const struct standby *s, const struct primary *p)
 {
 	const char *path = text_format("%s/postgresql.auto.conf", s->dir);
 	const char *text = file_read(path, true);
@@ -574,8 +574,8 @@ standby_configure(const struct standby *s, const struct primary *p)
 		(!inherit_command_line(s, p) || !adapt_http_address(s, p) || !use_own_settings(s)))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
-		rc = let_us_in(s);
-	if (rc == MTM_EXIT_OK && (!write_following(s, p) || !write_places(s, p) || !reset_recovery(s) || !archive_detach(s) ||
+		rc = add_local_hba_rule(s);
+	if (rc == MTM_EXIT_OK && (!write_primary_conninfo(s, p) || !write_places(s, p) || !reset_recovery(s) || !archive_detach(s) ||
 							  !raise_capacities(s, p) || !file_write(text_format("%s/standby.signal", s->dir), "", 0600)))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
@@ -585,7 +585,7 @@ standby_configure(const struct standby *s, const struct primary *p)
 	return rc == MTM_EXIT_OK && !check_certificate(s) ? MTM_EXIT_CONFIG : rc;
 }
 
-/* Reverses let_us_in(), including lines that the source had for another role */
+/* Reverses add_local_hba_rule(), including lines that the source had for another role */
 const char *
 hba_without_our_login(const char *text)
 {

@@ -224,7 +224,7 @@ caller(int listener)
  * it came from; NULL: it did not, and *answer is what it says.  "sql" takes the connection string.
  */
 static const char *
-call_us(PGconn *conn, const char *sql, const char *host, int port, const char **answer)
+probe_source_address(PGconn *conn, const char *sql, const char *host, int port, const char **answer)
 {
 	const char *conninfo = text_format("host=%s port=%d connect_timeout=10", conninfo_value(host), port);
 	int			listener = port_listen(port);
@@ -359,7 +359,7 @@ check_member(const struct standby *s, const struct primary *p, const struct memb
 		PQfinish(conn);
 		return 0;
 	}
-	from = call_us(conn ? conn : p->conn, sql, host, s->port, &answer);
+	from = probe_source_address(conn ? conn : p->conn, sql, host, s->port, &answer);
 	if (from == NULL)
 		bad = complain(text_format("%s cannot reach this machine as %s, port %d: %s", m->who, host, s->port, answer),
 					   "The other nodes must be able to reach the new node at that address. Check --host, "

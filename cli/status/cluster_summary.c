@@ -84,7 +84,7 @@ cannot_merge(const struct member_state *m)
 }
 
 static bool
-knows_us_not(const struct member_state *m)
+rejects_this_node(const struct member_state *m)
 {
 	return m->fault != NULL && strcmp(m->fault, "no member") == 0;
 }
@@ -111,7 +111,7 @@ cluster_list(const struct cluster_state *state, bool (*is) (const struct member_
 
 /* " Nodes 1 and 2 are out of service."; "" if there is none */
 static const char *
-who(const struct cluster_state *state, bool (*is) (const struct member_state *m), const char *what_one, const char *what_many)
+describe_nodes_where(const struct cluster_state *state, bool (*is) (const struct member_state *m), const char *what_one, const char *what_many)
 {
 	int			n;
 	const char *list = cluster_list(state, is, &n);
@@ -126,7 +126,7 @@ cluster_dropped(const struct cluster_state *state)
 {
 	int			n;
 
-	cluster_list(state, knows_us_not, &n);
+	cluster_list(state, rejects_this_node, &n);
 	return n > 0 && strcmp(state->status.state, "isolated") == 0;
 }
 
@@ -139,7 +139,7 @@ node_sentence(const struct cluster_state *state)
 
 	if (cluster_dropped(state))
 	{
-		const char *list = cluster_list(state, knows_us_not, &n);
+		const char *list = cluster_list(state, rejects_this_node, &n);
 
 		return text_format("Node %d was dropped from the cluster: node%s %s no longer list%s it as a member. It "
 						   "rejects clients and cannot rejoin.", s->id, n == 1 ? "" : "s", list, n == 1 ? "s" : "");
@@ -189,15 +189,15 @@ cluster_summary(const struct cluster_state *state)
 									   problem_by_code(&state->problems, "rebuild_unfinished", 0) ? REBUILD_CONCERN :
 									   problem_by_code(&state->problems, "login_fails", 0) ? "a restart would break a link" :
 									   risk_concern(problem_by_severity(&state->problems, SEVERITY_RISK, 0))),
-					   who(state, cannot_merge, "cannot merge changes from the other nodes", "cannot merge changes from the other nodes"),
-					   who(state, is_missing, "is not online", "are not online"),
+					   describe_nodes_where(state, cannot_merge, "cannot merge changes from the other nodes", "cannot merge changes from the other nodes"),
+					   describe_nodes_where(state, is_missing, "is not online", "are not online"),
 					   referee > 0 ? " The referee is not online." : "",
-					   who(state, is_out, "is out of service", "are out of service"),
-					   who(state, is_draining, "is draining", "are draining"),
-					   who(state, sets_pace, "cannot keep up, so writes are throttled", "cannot keep up, so writes are throttled"),
+					   describe_nodes_where(state, is_out, "is out of service", "are out of service"),
+					   describe_nodes_where(state, is_draining, "is draining", "are draining"),
+					   describe_nodes_where(state, sets_pace, "cannot keep up, so writes are throttled", "cannot keep up, so writes are throttled"),
 					   serving == 0 ? " No node is in service." : "",
-					   who(state, is_joining, s->eventual ? "is joining" : "is joining, and has no vote yet",
-						   s->eventual ? "are joining" : "are joining, and have no vote yet"));
+					   describe_nodes_where(state, is_joining, s->eventual ? "is joining" : "is joining, and has no vote yet",
+											s->eventual ? "are joining" : "are joining, and have no vote yet"));
 }
 
 enum mtm_exit

@@ -263,7 +263,7 @@ stop_setup_server(const struct node_run *r)
 }
 
 static enum mtm_exit
-carry_out(const struct node_run *r, enum contents contents, const struct plan *plan)
+execute_plan(const struct node_run *r, enum contents contents, const struct plan *plan)
 {
 	enum mtm_exit rc = MTM_EXIT_OK;
 
@@ -310,7 +310,7 @@ attempt(const struct node_run *r, enum contents contents, bool *retry)
 	placeholder_stop(&placeholder);
 	if (planned)
 	{
-		rc = carry_out(r, contents, &plan);
+		rc = execute_plan(r, contents, &plan);
 		*retry = plan.source >= 0 || (recover_is_wanted(r) && !has_file(r->work, "creating"));
 	}
 

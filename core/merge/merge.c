@@ -8,7 +8,7 @@
 #include "merge.h"
 
 merge_version
-merge_life(const struct merge_row *row, merge_version horizon)
+merge_row_incarnation(const struct merge_row *row, merge_version horizon)
 {
 	if (row->known && row->born != 0)
 		return row->born;

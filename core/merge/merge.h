@@ -63,7 +63,7 @@ struct merge_change
 {
 	enum merge_op op;
 	merge_version version;
-	merge_version life;			/* INSERT: its own number; else merge_life() at the origin */
+	merge_version life;			/* INSERT: its own number; else merge_row_incarnation() at the origin */
 	merge_version replaced;		/* version of the row that it changed.  Forgotten there: 0, or
 								 * the horizon if that has moved since the one below */
 	merge_version horizon;		/* of the origin */
@@ -95,7 +95,7 @@ struct merge_result
 
 /* What an UPDATE or DELETE of this row says about the life that it saw.  horizon: no older than
  * the one by which *row was forgotten */
-extern merge_version merge_life(const struct merge_row *row, merge_version horizon);
+extern merge_version merge_row_incarnation(const struct merge_row *row, merge_version horizon);
 
 /* A change of another server arrives.  truncated: version of the table's newest TRUNCATE, 0:
  * none since the horizon.  *row becomes what is to be remembered. */

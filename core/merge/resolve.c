@@ -5,7 +5,7 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "past.h"
+#include "row_history.h"
 
 /* S5: per row, in addition to one for each constraint */
 #define SPARE_SHORTCUTS		4
@@ -188,7 +188,7 @@ adopt(struct merge_run *run, struct merge_item *child, int c, struct merge_item 
 
 /* Is the row that "holder" has now known to be another one than that of this life of the item? */
 static bool
-is_stranger(struct merge_run *run, struct merge_item *holder, struct merge_item *item, merge_version born)
+is_different_row(struct merge_run *run, struct merge_item *holder, struct merge_item *item, merge_version born)
 {
 	merge_version life = merge_past_present_life(holder);
 
@@ -207,7 +207,7 @@ image_for(struct merge_run *run, struct merge_item *item, int state)
 	const struct merge_image *image;
 
 	if (before == NULL || item->image == NULL || item->came_from != NULL || merge_past_moved_since(item, state) ||
-		is_stranger(run, item, item, merge_past_life_of(item, before)))
+		is_different_row(run, item, item, merge_past_life_of(item, before)))
 		return before;
 	image = db->undo(item, MERGE_ALL_CONSTRAINTS, before, after != NULL ? after : before);
 	for (int c = 0; image != NULL && c < item->n_constraints; c++)
@@ -355,8 +355,8 @@ is_plain_insertion(const struct merge_item *item, struct merge_claim claim)
  * node, after it took the values, were meant for it.
  */
 static void
-take_children_along(struct merge_run *run, struct merge_item *parent, const struct merge_image *old,
-					merge_version since, merge_version winner_since)
+repoint_child_rows(struct merge_run *run, struct merge_item *parent, const struct merge_image *old,
+				   merge_version since, merge_version winner_since)
 {
 	for (struct merge_list *child = run->db->children(parent, old); child != NULL; child = child->next)
 	{
@@ -382,7 +382,7 @@ remove_copy(struct merge_run *run, struct merge_item *a, struct merge_item *b, i
 	struct merge_item *copy = kept == a ? b : a;
 
 	if (a->outcome != MERGE_UNTOUCHED || b->outcome != MERGE_UNTOUCHED || !merge_past_moved_both_ways(a, b) ||
-		merge_past_is_tangled(run->db, a))
+		merge_key_was_reused(run->db, a))
 		return false;
 	copy->went_to = copy->winner = kept;
 	(void) change(run, copy, NULL, MERGE_UNDONE);
@@ -487,11 +487,11 @@ resolve_duplicate(struct merge_run *run, struct merge_item *item, int c)
 		step_back(run, row[loser], c, claim[loser]);
 	row[loser]->winner = row[!loser];
 	heir = row[loser];
-	if (heir->went_to != NULL && is_stranger(run, heir, heir, merge_past_life_of(heir, old[loser])))
+	if (heir->went_to != NULL && is_different_row(run, heir, heir, merge_past_life_of(heir, old[loser])))
 		heir = heir->went_to;
-	heir = merge_past_heir(db, heir);
+	heir = merge_find_moved_row(db, heir);
 	if (heir != NULL)
-		take_children_along(run, heir, old[loser], claim[loser].version, claim[!loser].version);
+		repoint_child_rows(run, heir, old[loser], claim[loser].version, claim[!loser].version);
 	/* There may be more than two */
 	merge_suspect(run, row[!loser], c);
 }
@@ -564,7 +564,7 @@ merge_displaced(struct merge_run *run, struct merge_item *item, merge_version bo
 	if (source->image != NULL || image == NULL || source->fixed || !change(run, source, image, MERGE_UNDONE))
 		report_lost(run, item, move->image);
 	else
-		take_children_along(run, source, move->image, move->version, merge_past_born(item));
+		repoint_child_rows(run, source, move->image, move->version, merge_past_born(item));
 }
 
 /* ---- undoing a deletion without harm to other rows (S3) ---- */
@@ -597,7 +597,7 @@ finds_parent(struct merge_run *run, struct merge_item *item, int c, const struct
 	if (parent == NULL)
 		return false;
 	parent = merge_past_survivor(run->db, parent);
-	if (parent->visited == run->visit || merge_past_heir(run->db, parent) != NULL)
+	if (parent->visited == run->visit || merge_find_moved_row(run->db, parent) != NULL)
 		return true;
 	/* One server would have refused the whole cascade */
 	if (item->constraints[c] != MERGE_RESTRICT &&
@@ -654,7 +654,7 @@ restore_cascade(struct merge_run *run, struct merge_item *parent)
 
 		merge_past_load(run->db, child);
 		if (child->image == NULL && merge_past_deletion(child) == deletion && merge_past_last_image(child) != NULL &&
-			merge_past_heir(run->db, child) == NULL &&
+			merge_find_moved_row(run->db, child) == NULL &&
 			run->db->refers(child, cell->constraint, merge_past_last_image(child), parent->image) &&
 			restore(run, child, restorable_image(run, child, 0, false)))
 			push(run, &run->restored, child, 0);
@@ -679,7 +679,7 @@ provide_parent(struct merge_run *run, struct merge_item *child, int c)
 	if (holder == NULL)
 		return false;
 	parent = child->fixed ? holder : merge_past_survivor(db, holder);
-	heir = merge_past_heir(db, parent);
+	heir = merge_find_moved_row(db, parent);
 	if (heir != NULL)
 		return !heir->reclaimed && heir->lost == NULL && (parent != holder ? adopt(run, child, c, heir) : follow(run, child, c, heir));
 	if (child->constraints[c] != MERGE_RESTRICT && !child->fixed && !child->restored)
@@ -770,7 +770,7 @@ merge_keep_parent(struct merge_run *run, struct merge_item *child, int c, const 
 		if (before != NULL && db->refers(child, c, child->image, before))
 			parent = cell->item;
 	}
-	parent = merge_past_heir(db, parent);
+	parent = merge_find_moved_row(db, parent);
 	if (parent != NULL && !parent->reclaimed && parent->lost == NULL && !db->refers(child, c, child->image, parent->image))
 		(void) follow(run, child, c, parent);
 }
@@ -847,7 +847,7 @@ original(const struct merge_item *item)
 static bool
 is_replaced(struct merge_run *run, struct merge_item *item)
 {
-	return item->image != NULL && original(item) != NULL && (item->reclaimed || is_stranger(run, item, item, merge_past_born(item)));
+	return item->image != NULL && original(item) != NULL && (item->reclaimed || is_different_row(run, item, item, merge_past_born(item)));
 }
 
 /*
@@ -871,7 +871,7 @@ survives(struct merge_run *run, struct merge_item *item, const struct merge_imag
 		struct merge_item *other = cell->item;
 
 		merge_past_load(run->db, other);
-		if (merge_past_present_life(other) >= 0 && !is_stranger(run, other, item, born) &&
+		if (merge_past_present_life(other) >= 0 && !is_different_row(run, other, item, born) &&
 			(image != original(item) || original(other) == NULL || is_replaced(run, other)))
 			return image != original(item) || item->image == NULL || run->db->children(other, image) == NULL;
 		for (const struct merge_record *move = other->records; move < other->records + other->n_records; move++)
@@ -900,7 +900,7 @@ review_losses(struct merge_run *run)
 				item->outcome = MERGE_UNDONE;
 		}
 		if (item->lost == NULL && original(item) != NULL && item->given_up != 0 &&
-			(item->image == NULL || item->given_up <= merge_past_born(item)) && merge_past_is_tangled(run->db, item) &&
+			(item->image == NULL || item->given_up <= merge_past_born(item)) && merge_key_was_reused(run->db, item) &&
 			!survives(run, item, original(item)))
 			report_lost(run, item, original(item));
 	}
@@ -935,9 +935,9 @@ merge_repairs(struct merge_run *run)
 		/* S8: its copy may have lost a unique value */
 		if (item->rekeyed && item->winner->outcome == MERGE_DISCARDED)
 			set_outcome(run, item, MERGE_DISCARDED);
-		heir = merge_past_heir(run->db, item);
+		heir = merge_find_moved_row(run->db, item);
 		if (heir != NULL && (heir->outcome == MERGE_UNTOUCHED || original(heir) != NULL || heir->visited == run->visit ||
-							 is_stranger(run, heir, item, merge_past_born(item))))
+							 is_different_row(run, heir, item, merge_past_born(item))))
 			heir = NULL;
 		if (heir != NULL)
 			heir->visited = run->visit;

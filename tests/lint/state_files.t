@@ -18,7 +18,7 @@ sub slurp
 	return scalar <$f>;
 }
 
-my ($literals) = slurp("$top/cli/standby/data_strays.c") =~ /known_pattern\[\] =(.*?);$/ms or die 'no known_pattern';
+my ($literals) = slurp("$top/cli/standby/data_unknown_files.c") =~ /known_pattern\[\] =(.*?);$/ms or die 'no known_pattern';
 my $known = join '', $literals =~ /"([^"]*)"/g;
 
 # MTM_DIRECTORY is followed by string literals and by macros of the same file.
@@ -37,7 +37,7 @@ for my $file (@sources)
 	}
 }
 cmp_ok(scalar(keys %paths), '>', 10, keys(%paths) . ' files');
-is(join(' ', grep { !/$known/ } sort keys %paths), '', 'cli/standby/data_strays.c knows them all');
+is(join(' ', grep { !/$known/ } sort keys %paths), '', 'cli/standby/data_unknown_files.c knows them all');
 unlike('pg_multimaster/notes.txt', qr/$known/, "but not a user's file");
 
 done_testing;

@@ -280,7 +280,7 @@ write_change(struct node *n, unsigned deletes)
 	}
 	else
 	{
-		e->change.life = merge_life(&n->row, n->horizon);
+		e->change.life = merge_row_incarnation(&n->row, n->horizon);
 		e->true_life = model_of(n->has).life;
 		n->exists = !sim_chance(&rng, deletes);
 		if (n->exists)

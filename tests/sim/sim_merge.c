@@ -315,7 +315,7 @@ change_here(struct node *x, struct entry *e, enum merge_op op, int key, struct r
 	own = number(x, e);
 	c = &e->change[e->n++];
 	c->key = key;
-	c->c = (struct merge_change) {op, e->version, op == MERGE_OP_INSERT ? own : merge_life(&m, x->horizon),
+	c->c = (struct merge_change) {op, e->version, op == MERGE_OP_INSERT ? own : merge_row_incarnation(&m, x->horizon),
 	m.known ? m.version : 0, e->horizon};
 	if (old->there && known)
 		c->gone[c->n_gone++] = old->write;

@@ -179,7 +179,7 @@ add_change(struct node *x, struct entry *e, enum merge_op op, int key, const str
 	if (e->n == MAX_CHANGES)
 		fail("too many changes");
 	x->clock = e->version + MERGE_STEP * e->n++;
-	*change = (struct change) {{op, e->version, op == MERGE_OP_INSERT ? x->clock : merge_life(&was, x->horizon), was.version, x->horizon},
+	*change = (struct change) {{op, e->version, op == MERGE_OP_INSERT ? x->clock : merge_row_incarnation(&was, x->horizon), was.version, x->horizon},
 	key, image, moved, NULL};
 	merge_local(&x->version[key], op, e->version, x->clock);
 	keep_change(x, e, change, was, true);

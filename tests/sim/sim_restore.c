@@ -217,7 +217,7 @@ give_way(struct node *n, int origin, const struct timeline *theirs, merge_versio
 	store(&n->db.view[origin], theirs, n->db.horizon);
 }
 
-/* T3, as replication/async_merge/forks.c does it */
+/* T3, as replication/async_merge/timeline_check.c does it */
 static bool
 accept_timelines(int me, int sender, struct view *answer)
 {

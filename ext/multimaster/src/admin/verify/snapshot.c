@@ -278,7 +278,7 @@ mtm_verify_positions(PG_FUNCTION_ARGS)
 	memcpy(positions, mtm_journal->upto, sizeof(positions));
 	positions[mtm_shared->my_id] = mtm_journal->own_newest;
 	SpinLockRelease(&mtm_journal->mutex);
-	mtm_journal_hurry();
+	mtm_journal_skip_send_delay();
 
 	mtm_rows_begin(&row, fcinfo);
 	for (int id = 1; id <= MTM_MAX_NODES; id++)

@@ -15,7 +15,7 @@
  *	 6. commits.  The others find the entry in its journal, as any other, and open.
  *
  * It has happened when all have stored it.  What becomes of it when somebody dies on the way
- * is said, and tried, in tests/sim/sim_agree.c: replication/async_merge/settle.c does it.
+ * is said, and tried, in tests/sim/sim_agree.c: replication/async_merge/ddl_outcome.c does it.
  *
  *	 session.c		the session in which the statement was given
  *	 member.c		what it asks the nodes to do

@@ -143,7 +143,7 @@ await_writers(int allowed, TimestampTz until)
 	newest = mtm_writers_newest();
 	/* this makes every other node read the journal, which would be much of the cost of a restore */
 	if (!mtm_others_have_merged(newest))
-		mtm_journal_hurry();
+		mtm_journal_skip_send_delay();
 	return newest;
 }
 
@@ -398,7 +398,7 @@ at_end(XactEvent event, void *arg)
 		mtm_journal->unsettled = left_unsettled;
 	SpinLockRelease(&mtm_journal->mutex);
 	if (done != 0)
-		mtm_journal_hurry();
+		mtm_journal_skip_send_delay();
 	stored = done = 0;
 	mtm_wake_applier();
 }
@@ -577,5 +577,5 @@ mtm_agree_refresh(void)
 	ConditionVariableBroadcast(&mtm_journal->gate_changed);
 	/* J1: more can be promised now */
 	if (settled)
-		mtm_journal_hurry();
+		mtm_journal_skip_send_delay();
 }

@@ -447,7 +447,7 @@ drain(merge_version *newest, const char *timeout)
  * none of them settles it meanwhile.
  */
 static void
-settle_without(void)
+resolve_ddl_of_lost_node(void)
 {
 	char	   *version = NULL;
 	const char *params[1];
@@ -498,7 +498,7 @@ newest_of_lost(int lost)
  * Returns their MTM_RETIRED_NODE() bits.
  */
 static uint32
-excuse_set_back(void)
+skip_restored_nodes(void)
 {
 	uint32		excused = 0;
 
@@ -554,11 +554,11 @@ static void
 close_all(uint32 lost)
 {
 	merge_version newest[MTM_MAX_NODES + 1] = {0};
-	uint32		absent = lost != 0 ? lost | excuse_set_back() : 0;
+	uint32		absent = lost != 0 ? lost | skip_restored_nodes() : 0;
 
 	close_on_each("SELECT mtm.close_tables($1, $2, $3)", lost != 0 ? "t" : "f", newest);
 	if (lost != 0)
-		settle_without();
+		resolve_ddl_of_lost_node();
 	drain_with_removed(newest, absent);
 	confined = may_linger = false;
 }
@@ -824,7 +824,7 @@ exchange_changes_of(int lost)
 
 	for (int i = 0; i < n; i++)
 		conn[members[i].id] = open_session(&members[i], &error);
-	(void) excuse_set_back();
+	(void) skip_restored_nodes();
 	params[1] = psprintf(INT64_FORMAT, newest_of_lost(lost));
 	for (int i = 0; i < n; i++)
 	{
@@ -990,7 +990,7 @@ deliver_earlier_entries(merge_version version)
 			(void) kill(pid, SIGINT);
 		mtm_wait(RECHECK_MS, MTM_WAIT_DDL);
 	}
-	mtm_journal_hurry();
+	mtm_journal_skip_send_delay();
 	newest[mtm_shared->my_id] = version - 1;
 	params[0] = numbers_array(newest);
 	params[1] = psprintf("%d", Max(ddl_timeout, MIN_DELIVERY_MS));

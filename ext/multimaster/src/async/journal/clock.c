@@ -318,7 +318,7 @@ mtm_journal_transaction(XactEvent event)
 		pg_memory_barrier();
 		pg_atomic_write_u64(&j->in_commit[mtm_my_procno], 0);
 		if (event == XACT_EVENT_COMMIT)
-			mtm_journal_tell_news();
+			mtm_journal_wake_readers();
 	}
 	mtm_journal_leave();
 }

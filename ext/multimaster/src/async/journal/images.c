@@ -355,7 +355,7 @@ mtm_images_truncate(Oid relid, merge_version number)
 }
 
 void
-mtm_images_keep_link(MtmMemo kind, const MtmRowKey *key, merge_version born, const MtmRowKey *other, merge_version next)
+mtm_images_keep_link(MtmImageAnnotation kind, const MtmRowKey *key, merge_version born, const MtmRowKey *other, merge_version next)
 {
 	Note		note = {*key, *other};
 
@@ -365,7 +365,7 @@ mtm_images_keep_link(MtmMemo kind, const MtmRowKey *key, merge_version born, con
 
 /* The flags, if any, follow the tuple */
 static void
-keep_memo(MtmMemo kind, const MtmRowKey *key, merge_version version, merge_version born, TupleTableSlot *row, const bool *changed)
+keep_memo(MtmImageAnnotation kind, const MtmRowKey *key, merge_version version, merge_version born, TupleTableSlot *row, const bool *changed)
 {
 	TupleDesc	desc = row->tts_tupleDescriptor;
 	Note		note = {.key = *key,.shape = shape_of(desc)};

@@ -31,7 +31,7 @@ typedef struct MtmImagePlace
 } MtmImagePlace;
 
 /* What replication/async_merge/ keeps beside the records.  These values are stored on disk. */
-typedef enum MtmMemo
+typedef enum MtmImageAnnotation
 {
 	MTM_MEMO_NONE = 0,
 	MTM_MEMO_MOVED = 'M',		/* this node has continued the life "born" as the life "version" of "other" */
@@ -39,7 +39,7 @@ typedef enum MtmMemo
 	MTM_MEMO_STRANGER = 'S',	/* the life "born" lies between those two, but is that of another row */
 	MTM_MEMO_SURVIVOR = 'D',	/* the row was discarded as a duplicate of the one with the tuple's key */
 	MTM_MEMO_UPDATE = 'U'
-} MtmMemo;
+} MtmImageAnnotation;
 
 typedef struct MtmStoredImage
 {
@@ -48,7 +48,7 @@ typedef struct MtmStoredImage
 	MtmRowKey	other;
 	HeapTuple	tuple;			/* NULL if there is none */
 	int64		sequence;
-	MtmMemo		memo;			/* replaces record.kind */
+	MtmImageAnnotation memo;			/* replaces record.kind */
 	const bool *changed;		/* for MTM_MEMO_UPDATE, by attnum - 1 */
 } MtmStoredImage;
 
@@ -74,7 +74,7 @@ extern merge_version mtm_truncated_at(const MtmRelation *rel);
 extern void mtm_images_forget(merge_version horizon);
 
 /* Memos that link lives.  Those of moves are made automatically. */
-extern void mtm_images_keep_link(MtmMemo kind, const MtmRowKey *key, merge_version born, const MtmRowKey *other, merge_version next);
+extern void mtm_images_keep_link(MtmImageAnnotation kind, const MtmRowKey *key, merge_version born, const MtmRowKey *other, merge_version next);
 extern void mtm_images_scan_links(Relation rel, const MtmRowKey *key, MtmImageVisitor visit, void *arg);
 /* Memos of survivors (core/merge/resolve.h, S8).  version is that of the repair. */
 extern void mtm_images_keep_survivor(const MtmRowKey *key, merge_version version, TupleTableSlot *survivor);

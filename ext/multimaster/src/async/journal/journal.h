@@ -21,7 +21,7 @@
  *	 seen.c			what the origin of an entry had merged
  *	 write.c		a transaction's changes into the journal, at its commit
  *	 read.c			mtm.read_journal()
- *	 runs.c			this server's starts, to detect a restored data directory
+ *	 own_timeline.c	this server's starts, to detect a restored data directory
  *	 timelines.c	... and those of the other nodes
  *	 wait.c			until changes have arrived
  *	 gate.c			tables closed to writers, while definitions change
@@ -90,7 +90,7 @@ typedef struct MtmJournal
 	merge_version start_clock;	/* ... when the server started: no earlier life has promised more */
 	merge_version start_time;	/* ... as the server's clock said: what this life promises is above */
 	merge_version promised;		/* by this life, or given */
-	TimestampTz run_started;	/* identifies the current run (runs.c); 0: not recorded yet */
+	TimestampTz run_started;	/* identifies the current run (own_timeline.c); 0: not recorded yet */
 	uint64		withdrawals;	/* counts mtm_progress_withdraw() */
 	merge_version bound;		/* J3 */
 	merge_version horizon;		/* J4 */
@@ -100,7 +100,7 @@ typedef struct MtmJournal
 	int64		serial[MTM_GENERATIONS];	/* order of use; 0: empty */
 	merge_version end[MTM_GENERATIONS];	/* nothing newer is in it; of those used before */
 	uint64		written;		/* transactions since the start */
-	uint64		hurried;		/* counts mtm_journal_hurry() */
+	uint64		hurried;		/* counts mtm_journal_skip_send_delay() */
 	TimestampTz answered_at[MTM_MAX_NODES + 1]; /* by that node, a question of this one */
 	uint64		bytes;			/* of the journal, lately */
 	int64		clock_ahead_us[MTM_MAX_NODES + 1];	/* its clock, of this node's; PG_INT64_MIN: unknown */
@@ -165,7 +165,7 @@ extern void mtm_journal_begin(merge_version position);
 /* In a transaction, before any of it is used */
 extern void mtm_journal_load(void);
 /* This node has no part in the cluster any more, and serves nobody */
-extern void mtm_journal_give_up(MtmCause cause, const char *reason);
+extern void mtm_journal_disable_node(MtmCause cause, const char *reason);
 extern merge_version mtm_horizon(void);
 /* Write and then publish: in a transaction of its own */
 extern void mtm_horizon_move(merge_version horizon);
@@ -264,7 +264,7 @@ extern void mtm_journal_end(MtmJournalWriter *writer);
 /* For the status: that node has so many unacknowledged rows in mtm.differences, and apply failures */
 extern void mtm_journal_note_unacknowledged(int node, uint32 count, uint8 apply_failures);
 /* Somebody is about to wait for the others: they are to fetch now what there is */
-extern void mtm_journal_hurry(void);
+extern void mtm_journal_skip_send_delay(void);
 
 /* ---- deleted rows that may have to come back (deleted.c) ---- */
 

@@ -67,7 +67,7 @@ extern void mtm_seen_put(MtmJournalWriter *writer, merge_version horizon);
 
 extern void mtm_journal_read_init(void);
 /* There is something to be fetched */
-extern void mtm_journal_tell_news(void);
+extern void mtm_journal_wake_readers(void);
 
 /* ---- filter.c ---- */
 

@@ -54,7 +54,7 @@ static uint64 hurried_read = 0;
 static uint64 written_read = 0;
 static uint64 gathered = 0;		/* entries since the time before */
 
-typedef struct Question
+typedef struct FetchRequest
 {
 	int			node;			/* who asks */
 	merge_version after;
@@ -62,7 +62,7 @@ typedef struct Question
 	merge_version upto[MTM_MAX_NODES + 1];
 	int64		max_bytes;
 	bool		wants_timelines;
-} Question;
+} FetchRequest;
 
 typedef struct Answer
 {
@@ -139,7 +139,7 @@ leave_for_later(Answer *answer, merge_version version)
 
 /* Parts in their order, below settled */
 static void
-read_generation(int generation, const Question *q, merge_version settled, Snapshot snapshot, Answer *answer)
+read_generation(int generation, const FetchRequest *q, merge_version settled, Snapshot snapshot, Answer *answer)
 {
 	Relation	rel = mtm_generation_open(generation, MTM_TABLE_JOURNAL, AccessShareLock);
 	Relation	index = mtm_journal_index_open(rel);
@@ -205,7 +205,7 @@ timelines(Snapshot snapshot, XLogRecPtr flushed, merge_version promised)
 }
 
 static void
-look(const Question *q, Answer *answer)
+read_entries(const FetchRequest *q, Answer *answer)
 {
 	int			used[MTM_GENERATIONS];
 	merge_version settled;
@@ -259,7 +259,7 @@ look(const Question *q, Answer *answer)
  * that, and is for askers that know no timeline of this node, as during an upgrade.
  */
 static void
-check_memory(const Question *q)
+check_memory(const FetchRequest *q)
 {
 	const MtmJournal *j = mtm_journal;
 	merge_version has = q->upto[mtm_shared->my_id];
@@ -275,7 +275,7 @@ check_memory(const Question *q)
 
 /* T4 of core/merge/timeline.h */
 static void
-check_timeline(const Question *q, const Datum *known)
+check_timeline(const FetchRequest *q, const Datum *known)
 {
 	int64		runs = DatumGetInt64(known[MTM_KNOWN_RUNS]);
 	struct timeline_run last = {
@@ -310,7 +310,7 @@ mtm_journal_note_unacknowledged(int node, uint32 count, uint8 apply_failures)
 Datum
 mtm_read_journal(PG_FUNCTION_ARGS)
 {
-	Question	q = {.node = PG_GETARG_INT32(1),.after = PG_GETARG_INT64(2),.part = PG_GETARG_INT32(3),
+	FetchRequest q = {.node = PG_GETARG_INT32(1),.after = PG_GETARG_INT64(2),.part = PG_GETARG_INT32(3),
 	.max_bytes = PG_GETARG_INT32(5)};
 	Answer		answer = {0};
 	Datum	   *upto;
@@ -343,7 +343,7 @@ mtm_read_journal(PG_FUNCTION_ARGS)
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	mtm_journal_load();
 	mtm_rows_begin(&answer.row, fcinfo);
-	look(&q, &answer);
+	read_entries(&q, &answer);
 	mtm_rows_add(&answer.row);
 	PG_RETURN_NULL();
 }
@@ -374,7 +374,7 @@ start_waiting(int node)
 
 /* Raises no error and asks for no memory */
 void
-mtm_journal_tell_news(void)
+mtm_journal_wake_readers(void)
 {
 	MtmJournal *j = mtm_journal;
 
@@ -386,12 +386,12 @@ mtm_journal_tell_news(void)
 }
 
 void
-mtm_journal_hurry(void)
+mtm_journal_skip_send_delay(void)
 {
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->hurried++;
 	SpinLockRelease(&mtm_journal->mutex);
-	mtm_journal_tell_news();
+	mtm_journal_wake_readers();
 	ConditionVariableBroadcast(&mtm_journal->hurry);
 }
 

@@ -218,7 +218,7 @@ mtm_journal_begin(merge_version position)
 }
 
 void
-mtm_journal_give_up(MtmCause cause, const char *reason)
+mtm_journal_disable_node(MtmCause cause, const char *reason)
 {
 	MtmNodeConfig config;
 

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * timelines.h
- *		The timelines of the nodes (core/merge/timeline.h): this node's own (runs.c), and how
+ *		The timelines of the nodes (core/merge/timeline.h): this node's own (own_timeline.c), and how
  *		the others' are stored and sent (timelines.c).
  *
  *-------------------------------------------------------------------------
@@ -28,7 +28,7 @@ enum
 	MTM_KNOWN_ELEMENTS
 };
 
-/* ---- runs.c ---- */
+/* ---- own_timeline.c ---- */
 
 /* T1.  first: where the clock begins.  ERROR if has_run, and the record of the earlier runs is lost. */
 extern void mtm_run_begin(merge_version first, bool has_run);

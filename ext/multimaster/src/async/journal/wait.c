@@ -51,7 +51,7 @@ mtm_journal_position(PG_FUNCTION_ARGS)
 	newest = mtm_journal->clock;
 	SpinLockRelease(&mtm_journal->mutex);
 	/* who asks will wait for it somewhere */
-	mtm_journal_hurry();
+	mtm_journal_skip_send_delay();
 	PG_RETURN_INT64(newest);
 }
 

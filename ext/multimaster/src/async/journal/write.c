@@ -114,7 +114,7 @@ typedef struct Input
 
 /* As many bytes, or all that is left */
 static size_t
-have(Input *in, size_t n)
+fill_buffer(Input *in, size_t n)
 {
 	if (in->len - in->pos < n)
 	{
@@ -133,12 +133,12 @@ have(Input *in, size_t n)
 	return in->len - in->pos;
 }
 
-typedef struct Numbers
+typedef struct EntryVersions
 {
 	merge_version version;		/* of the transaction */
 	merge_version next;			/* of its next row */
 	merge_version horizon;
-} Numbers;
+} EntryVersions;
 
 static enum merge_op
 operation(MtmChangeKind kind)
@@ -160,7 +160,7 @@ operation(MtmChangeKind kind)
 
 /* What others need to know of the row, in the place of its name here */
 static void
-put_version(MtmJournalWriter *w, Numbers *numbers, char *record, MtmChangeKind next_kind)
+put_version(MtmJournalWriter *w, EntryVersions *numbers, char *record, MtmChangeKind next_kind)
 {
 	char	   *body = record + MTM_RECORD_HEADER;
 	enum merge_op op;
@@ -180,7 +180,7 @@ put_version(MtmJournalWriter *w, Numbers *numbers, char *record, MtmChangeKind n
 	mtm_versions_get(&key, mtm_am_merging, &row);
 	/* J5: the horizon may have moved since the entry was begun, and this row been forgotten by that */
 	horizon = mtm_horizon();
-	life = op == MERGE_OP_INSERT || key.key == 0 ? own : merge_life(&row, horizon);
+	life = op == MERGE_OP_INSERT || key.key == 0 ? own : merge_row_incarnation(&row, horizon);
 	replaced = row.known ? row.version : horizon > numbers->horizon ? horizon : 0;
 	/* TRUNCATE: the marker's version is its own number, so that it ends what came before */
 	merge_local(&row, op, key.key == 0 ? own : numbers->version, own);
@@ -196,7 +196,7 @@ put_version(MtmJournalWriter *w, Numbers *numbers, char *record, MtmChangeKind n
 
 /* len includes the header.  The record may be longer than the input buffer. */
 static void
-put_special(MtmJournalWriter *w, const Numbers *numbers, Input *in, char kind, uint64 len)
+put_special(MtmJournalWriter *w, const EntryVersions *numbers, Input *in, char kind, uint64 len)
 {
 	StringInfoData record;
 
@@ -204,7 +204,7 @@ put_special(MtmJournalWriter *w, const Numbers *numbers, Input *in, char kind, u
 	in->pos += MTM_RECORD_HEADER;
 	for (len -= MTM_RECORD_HEADER; len > 0;)
 	{
-		size_t		n = Min(len, have(in, 1));
+		size_t		n = Min(len, fill_buffer(in, 1));
 
 		if (n == 0)
 			elog(ERROR, "a write set ends in the middle of a change");
@@ -223,20 +223,20 @@ put_special(MtmJournalWriter *w, const Numbers *numbers, Input *in, char kind, u
 }
 
 static void
-copy_changes(MtmJournalWriter *w, Numbers *numbers)
+copy_changes(MtmJournalWriter *w, EntryVersions *numbers)
 {
 	const size_t version_len = MTM_RECORD_HEADER + MTM_VERSION_BYTES;
 	Input		in = {.buf = palloc(READ_BYTES)};
 
 	mtm_writeset_rewind();
-	while (have(&in, MTM_RECORD_HEADER) >= MTM_RECORD_HEADER)
+	while (fill_buffer(&in, MTM_RECORD_HEADER) >= MTM_RECORD_HEADER)
 	{
 		unsigned char *p = (unsigned char *) in.buf + in.pos;
 		uint64		left = 4 + (p[0] | p[1] << 8 | p[2] << 16 | (uint64) p[3] << 24);
 
 		if (p[4] == MTM_CHANGE_VERSION)
 		{
-			if (have(&in, version_len + MTM_RECORD_HEADER) < version_len + MTM_RECORD_HEADER)
+			if (fill_buffer(&in, version_len + MTM_RECORD_HEADER) < version_len + MTM_RECORD_HEADER)
 				elog(ERROR, "a write set ends in the middle of a change");
 			put_version(w, numbers, in.buf + in.pos, (unsigned char) in.buf[in.pos + version_len + 4]);
 			in.pos += version_len;
@@ -250,7 +250,7 @@ copy_changes(MtmJournalWriter *w, Numbers *numbers)
 		}
 		while (left > 0)
 		{
-			size_t		n = Min(left, have(&in, 1));
+			size_t		n = Min(left, fill_buffer(&in, 1));
 
 			if (n == 0)
 				elog(ERROR, "a write set ends in the middle of a change");
@@ -269,14 +269,14 @@ write_entry(char format)
 												  ALLOCSET_DEFAULT_SIZES);
 	MemoryContext old = MemoryContextSwitchTo(context);
 	MtmJournalEntry entry = {0};
-	Numbers		numbers;
+	EntryVersions numbers;
 	MtmJournalWriter *w;
 
 	mtm_journal_load();
 	entry.version = mtm_numbers_take(mtm_writeset_rows(), &entry.last, &entry.generation);
 	entry.place = entry.version;
 	entry.horizon = mtm_horizon();
-	numbers = (Numbers) {entry.version, entry.version, entry.horizon};
+	numbers = (EntryVersions) {entry.version, entry.version, entry.horizon};
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->own_newest = Max(mtm_journal->own_newest, entry.last);
 	SpinLockRelease(&mtm_journal->mutex);

@@ -60,7 +60,7 @@ extern int	mtm_shield_delay_ms(bool reset);
 /* In hooks.c: code behind the shield is about to write a row */
 extern void mtm_on_shielded_write(Relation relation);
 
-/* ---- suspects.c ---- */
+/* ---- failing_triggers.c ---- */
 
 /* Call after the abort.  Returns true if a retry without triggers is still to come. */
 extern bool mtm_suspects_note_failure(const ErrorData *error);

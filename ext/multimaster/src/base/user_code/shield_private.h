@@ -22,7 +22,7 @@ extern bool mtm_failure_skips(const MtmShielded *object);
 /* Returns how many processes in a row have recently exited while running this object's code */
 extern int	mtm_failure_count_exit(const MtmShielded *object);
 
-/* suspects.c */
+/* failing_triggers.c */
 extern void mtm_suspects_begin_entry(void);
 /* The trigger is about to fire.  Returns true if this attempt does without it. */
 extern bool mtm_suspects_skip(const MtmShielded *trigger);

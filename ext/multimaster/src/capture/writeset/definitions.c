@@ -12,7 +12,7 @@
  * - The names by which values such as regclass and the owners of large objects are sent, which can be given to other objects.
  *
  * Such rows hold their database's variant of CERT_DEFINITIONS, which conflicts with most DDL, and the transaction notes
- * what they rely on.  After such a conflict it is proposed again if none of that has changed (replication/commit/past_ddl.c).
+ * what they rely on.  After such a conflict it is proposed again if none of that has changed (replication/commit/concurrent_ddl.c).
  *
  *-------------------------------------------------------------------------
  */

@@ -81,7 +81,7 @@ subject_of(const Node *stmt)
 
 /* Replicated, but not the home */
 static bool
-is_further(MtmDatabase database)
+is_replicated_non_home(MtmDatabase database)
 {
 	return database.id != MTM_DB_LOCAL && database.id != MTM_DB_HOME && database.state != MTM_DB_DROPPED;
 }
@@ -91,7 +91,7 @@ is_replicated(const Node *stmt)
 {
 	if (IsA(stmt, CreatedbStmt))
 		return !mtm_shared->eventual && mtm_db_replicates_new(mtm_shared->database_oid);
-	return is_further(subject_of(stmt));
+	return is_replicated_non_home(subject_of(stmt));
 }
 
 /* Would PostgreSQL get as far as waiting for the database's users?  If not, nobody is disturbed, and it raises its own error. */
@@ -191,13 +191,13 @@ run_replicated(MtmUtility *call, MtmDatabase subject)
 	require_acceptable(call, subject.oid);
 	if (IsA(stmt, DropdbStmt))
 		mtm_db_perform(action_for(stmt, "drop", subject.id));
-	else if (is_further(subject))
+	else if (is_replicated_non_home(subject))
 		mtm_db_vacate(subject.oid, MTM_CLIENTS_AWAIT, IsA(stmt, CreatedbStmt));
 	else
 		replace_local_template(call, subject.oid);
 
 	/* nothing can be applied to it from here on */
-	if (is_further(subject))
+	if (is_replicated_non_home(subject))
 		mtm_db_add_key(subject.id, CERT_UPDATE, mtm_txn_seen_now());
 
 	if (IsA(stmt, CreatedbStmt))
@@ -232,7 +232,7 @@ run_local(MtmUtility *call, MtmDatabase subject)
 {
 	Node	   *stmt = call->pstmt->utilityStmt;
 
-	if (IsA(stmt, CreatedbStmt) && is_further(subject) && is_acceptable(stmt, subject.oid))
+	if (IsA(stmt, CreatedbStmt) && is_replicated_non_home(subject) && is_acceptable(stmt, subject.oid))
 		mtm_db_vacate(subject.oid, MTM_CLIENTS_AWAIT, true);
 	mtm_writeset_note_local();
 	mtm_utility_next(call);
@@ -251,7 +251,7 @@ prepare_move(const AlterDatabaseStmt *stmt, bool top_level)
 {
 	const MtmDatabase database = mtm_db_by_oid(mtm_db_lookup(stmt->dbname));
 
-	if (find_option(stmt->options, "tablespace") != NULL && !IsInTransactionBlock(top_level) && is_further(database) &&
+	if (find_option(stmt->options, "tablespace") != NULL && !IsInTransactionBlock(top_level) && is_replicated_non_home(database) &&
 		database.oid != MyDatabaseId && mtm_owns_database(database.oid, GetUserId()))
 		mtm_db_vacate(database.oid, MTM_CLIENTS_AWAIT, false);
 }
@@ -277,7 +277,7 @@ protect_from_local(Node *stmt, List *roles, SharedDependencyType type)
 		{
 			const FormData_pg_shdepend *form = (Form_pg_shdepend) GETSTRUCT(tuple);
 
-			if (form->classid == DatabaseRelationId && form->deptype == (char) type && is_further(mtm_db_by_oid(form->objid)))
+			if (form->classid == DatabaseRelationId && form->deptype == (char) type && is_replicated_non_home(mtm_db_by_oid(form->objid)))
 				ereport(ERROR,
 						(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 						 errmsg("%s would change the replicated database \"%s\" on this node only", CreateCommandName(stmt), get_database_name(form->objid)),
@@ -369,7 +369,7 @@ await_clients(const Node *stmt)
 	const MtmDatabase subject = subject_of(stmt);
 
 	EnsurePortalSnapshotExists();
-	if (!is_further(subject) || !is_acceptable(stmt, subject.oid))
+	if (!is_replicated_non_home(subject) || !is_acceptable(stmt, subject.oid))
 		return;
 	if (IsA(stmt, DropdbStmt) && ((const DropdbStmt *) stmt)->options != NIL)
 		check_no_prepared(subject.oid);

@@ -35,15 +35,15 @@
 #define N_ENTRANCES		16
 
 /* It only saves retries, so it needs no lock, and databases may share one */
-typedef struct Entrance
+typedef struct LoginBlock
 {
 	volatile Oid database;
 	pg_atomic_uint64 closed_until_ms;
-} Entrance;
+} LoginBlock;
 
 typedef struct Users
 {
-	Entrance	entrances[N_ENTRANCES];
+	LoginBlock	entrances[N_ENTRANCES];
 	int			node_session_pid[FLEXIBLE_ARRAY_MEMBER];	/* by process number */
 } Users;
 
@@ -76,7 +76,7 @@ mtm_db_users_init(void)
 static void
 close_entrance(Oid database, int ms)
 {
-	Entrance   *entrance = &users->entrances[database % N_ENTRANCES];
+	LoginBlock *entrance = &users->entrances[database % N_ENTRANCES];
 
 	entrance->database = database;
 	pg_atomic_write_u64(&entrance->closed_until_ms, mtm_lease_clock_ms() + ms);
@@ -96,7 +96,7 @@ mtm_db_authentication(const Port *port)
 		mtm_wait_strong_briefly();
 		InvalidateCatalogSnapshot();
 	}
-	for (Entrance *entrance = users->entrances; !of_node && entrance < users->entrances + N_ENTRANCES; entrance++)
+	for (LoginBlock *entrance = users->entrances; !of_node && entrance < users->entrances + N_ENTRANCES; entrance++)
 	{
 		if (now_ms >= pg_atomic_read_u64(&entrance->closed_until_ms) || entrance->database != mtm_db_lookup(port->database_name))
 			continue;

@@ -12,7 +12,7 @@
  *	   multimaster.ddl_fence_timeout, because one program may have several connections.  For W3, where one of the two
  *	   is then certain to fail, only if the holder has been idle for much longer.
  * W3. An exclusive statement (../ddl_conflicts/footprint.c) waits for all open transactions with DDL.
- * W4. Transactions with DDL take turns to commit (replication/commit/past_ddl.c).  An exclusive one takes its
+ * W4. Transactions with DDL take turns to commit (replication/commit/concurrent_ddl.c).  An exclusive one takes its
  *	   turn at once.
  * W5. With multimaster.ddl_precedence, a statement gets a fence around its tables instead of their locks
  *	   (fence.c).  It is also alone in the cluster, by a fence around a key that no table has.  Whoever
@@ -350,7 +350,7 @@ poll_lock(uint64 key, bool exclusive, int patience_ms)
 
 /* W5 */
 static bool
-be_alone(Node *stmt, TimestampTz deadline)
+lock_out_other_ddl(Node *stmt, TimestampTz deadline)
 {
 	return (preparing || await_lock(MTM_DDL_ALONE_KEY, ExclusiveLock, deadline)) &&
 		(mtm_ddl_fence_timeout == 0 || mtm_fence_get(stmt, true, deadline));
@@ -364,7 +364,7 @@ take_turn(void)
 	if (not_alone || !mtm_table_lock_definitions(MTM_DDL_TURN_KEY, true, 0))
 		return;
 	timeout = lock_deadline();
-	if (!be_alone(NULL, Min(timeout, in_ms(mtm_ddl_fence_timeout))))
+	if (!lock_out_other_ddl(NULL, Min(timeout, in_ms(mtm_ddl_fence_timeout))))
 		check_lock_deadline(timeout);
 }
 
@@ -392,7 +392,7 @@ mtm_ddl_take_turn(int patience_ms)
 		patience_ms = Min(patience_ms, LockTimeout);
 	/* DDL of this node does not conflict with steps */
 	if (mtm_table_lock_definitions(MTM_DDL_TURN_KEY, true, patience_ms) && mtm_overlap_has_statements())
-		(void) be_alone(NULL, in_ms(patience_ms));
+		(void) lock_out_other_ddl(NULL, in_ms(patience_ms));
 }
 
 void
@@ -410,7 +410,7 @@ mtm_ddl_release_turn(void)
 
 /* Where it would be made: one of that name further on in the search_path does not count */
 static bool
-is_there(const RangeVar *name)
+relation_exists(const RangeVar *name)
 {
 	return OidIsValid(get_relname_relid(name->relname, RangeVarGetCreationNamespace(name)));
 }
@@ -420,14 +420,14 @@ is_there(const RangeVar *name)
  * for anybody.
  */
 static bool
-is_needless(Node *stmt)
+is_noop_if_not_exists(Node *stmt)
 {
 	switch (nodeTag(stmt))
 	{
 		case T_CreateStmt:
-			return ((CreateStmt *) stmt)->if_not_exists && is_there(((CreateStmt *) stmt)->relation);
+			return ((CreateStmt *) stmt)->if_not_exists && relation_exists(((CreateStmt *) stmt)->relation);
 		case T_CreateSeqStmt:
-			return ((CreateSeqStmt *) stmt)->if_not_exists && is_there(((CreateSeqStmt *) stmt)->sequence);
+			return ((CreateSeqStmt *) stmt)->if_not_exists && relation_exists(((CreateSeqStmt *) stmt)->sequence);
 		case T_IndexStmt:
 			return ((IndexStmt *) stmt)->if_not_exists && ((IndexStmt *) stmt)->idxname != NULL &&
 				OidIsValid(get_relname_relid(((IndexStmt *) stmt)->idxname,
@@ -524,7 +524,7 @@ lock_key(const MtmUtility **unprobed, uint64 key, bool exclusive, bool only_wait
 static void
 lock_everywhere(Node *stmt, const MtmUtility *unprobed, bool changes_definitions)
 {
-	const bool	needless = is_needless(stmt);
+	const bool	needless = is_noop_if_not_exists(stmt);
 	const MtmFootprint *footprint = changes_definitions && !needless && !not_alone ? mtm_footprint_of(stmt) : NULL;
 	const bool	exclusive = footprint != NULL && (footprint->exclusive || mtm_ddl_witnesses() == 0);
 	const bool	yields = changes_definitions && !needless && unprobed != NULL && must_yield(stmt);
@@ -584,7 +584,7 @@ take_precedence(Node *stmt, bool changes_definitions)
 
 	if (!changes_definitions)
 		(void) mtm_fence_get(stmt, false, deadline);
-	else if (not_alone || !be_alone(stmt, deadline))
+	else if (not_alone || !lock_out_other_ddl(stmt, deadline))
 	{
 		check_lock_deadline(timeout);
 		not_alone = true;
@@ -601,7 +601,7 @@ mtm_ddl_wait(Node *stmt, const MtmUtility *call, bool changes_definitions)
 
 	if (mtm_shared->eventual)
 	{
-		if ((changes_definitions && !is_needless(stmt) && !(mtm_agree_would_queue() && mtm_ddl_probe(call, false))) ||
+		if ((changes_definitions && !is_noop_if_not_exists(stmt) && !(mtm_agree_would_queue() && mtm_ddl_probe(call, false))) ||
 			(IsA(stmt, TruncateStmt) && (mtm_agree_has_begun() || mtm_truncate_needs_all((TruncateStmt *) stmt))))
 		{
 			mtm_agree_note_statement(changes_definitions ? call != NULL && must_yield(stmt) : !mtm_truncate_needs_all((TruncateStmt *) stmt));
@@ -610,7 +610,7 @@ mtm_ddl_wait(Node *stmt, const MtmUtility *call, bool changes_definitions)
 	}
 	else if (mtm_table_locks_apply() && mtm_serves())
 		lock_everywhere(stmt, call, changes_definitions);
-	else if (mtm_ddl_fence_timeout > 0 && mtm_shared->node_state == ORDER_NODE_ONLINE && !is_needless(stmt))
+	else if (mtm_ddl_fence_timeout > 0 && mtm_shared->node_state == ORDER_NODE_ONLINE && !is_noop_if_not_exists(stmt))
 		take_precedence(stmt, changes_definitions && (call == NULL || !must_yield(stmt)));
 	mark.command = mtm_ddl_count_changes();
 	mark.writeset_size = mtm_writeset_size();

@@ -20,7 +20,7 @@
  *	   If a session leaves its commit to the applier, the leader certifies the entry like another node's.
  * O4. The digest of a statement's result names objects that its text does not.  Renaming one of
  *	   them would make the digest wrong, so that counts too.
- * O5. O2 does not apply to the transactions that replication/commit/past_ddl.c has accepted.
+ * O5. O2 does not apply to the transactions that replication/commit/concurrent_ddl.c has accepted.
  * O6. Names count only in their own database.  ../database/keys.c orders changes of roles with the DDL of others.
  * O7. A statement that creates an object may wait for a lock after it has begun.  Its digest then shows the objects that it
  *	   has really used, so another node can vouch for it against all DDL that was visible when that was taken.

@@ -112,7 +112,7 @@ extern bool mtm_statements_are_self_contained(void);
 /* Is the relation's row type, or an array of it, part of a column or of another type? */
 extern bool mtm_row_type_is_embedded(Oid relid);
 
-/* ---- head_start.c ---- */
+/* ---- admission.c ---- */
 
 /* DDL that takes longer does not hold up other DDL */
 #define MTM_QUICK_DDL_MS	250

@@ -15,7 +15,7 @@
 #include "commands/catalog/facts.h"
 #include "overlap.h"
 
-/* ---- words.c and references.c ---- */
+/* ---- name_hash.c and references.c ---- */
 
 /* No word has these hashes */
 #define MTM_WORD_ALL		0
@@ -76,7 +76,7 @@ extern bool mtm_entry_changes_name(const struct cert_key *keys, unsigned n_keys,
 extern void mtm_unrelated_note_creation(Oid class, Oid object);
 extern void mtm_unrelated_reset(void);
 
-/* ---- head_start.c ---- */
+/* ---- admission.c ---- */
 
 extern void mtm_head_start_init(void);
 

@@ -159,7 +159,7 @@ mtm_sequence_raise_exhausted(Oid relid, const MtmSequenceDef *def)
 
 /* Asynchronous cluster: what no block of a node's own can give */
 static void
-check_stripes_will_do(const MtmSessionSequence *seq, int ahead)
+check_async_sequence_options(const MtmSessionSequence *seq, int ahead)
 {
 	int64		most = mtm_stripe_values(&seq->def) / (ahead + 1);
 
@@ -186,7 +186,7 @@ static bool
 grant_own(const MtmSessionSequence *seq, const MtmBlock *spent, MtmPosition from, int64 want, MtmGrant *grant)
 {
 	mtm_require_writable();
-	check_stripes_will_do(seq, spent->ahead);
+	check_async_sequence_options(seq, spent->ahead);
 	/* B2: what is left of it a COPY may draw at any time */
 	if (spent->version >= 0 && from.next >= Min(spent->first, spent->last) && from.next <= Max(spent->first, spent->last))
 		from.exhausted |= pg_add_s64_overflow(spent->last, seq->def.increment, &from.next);

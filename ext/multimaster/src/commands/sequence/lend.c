@@ -70,7 +70,7 @@ give_rest(MtmBlock *block, const MtmSequenceDef *def, struct wire_loan *answer)
 }
 
 static void
-draw(MtmBlock *block, const MtmSequenceDef *def, int64 want, struct wire_loan *answer)
+reserve_values_for_loan(MtmBlock *block, const MtmSequenceDef *def, int64 want, struct wire_loan *answer)
 {
 	while (answer->count < want && mtm_block_has_values(block, def->cache))
 	{
@@ -113,7 +113,7 @@ lend(MtmBlock *block, const MtmSequenceDef *def, int to, const struct wire_loan 
 	if (request->what == WIRE_LOAN_ASK_REST || block->streak++ >= MAX_STREAK)
 		give_rest(block, def, answer);
 	else
-		draw(block, def, request->count, answer);
+		reserve_values_for_loan(block, def, request->count, answer);
 	block->left_after_loan = (int64) pg_atomic_read_u64(&block->left);
 }
 

@@ -216,7 +216,7 @@ check_may_continue(void)
 
 /* Does everything but decoding, and returns when all output is sent */
 static void
-attend(long timeout_ms)
+process_replies_and_flush(long timeout_ms)
 {
 	do
 	{
@@ -259,7 +259,7 @@ static void
 update_progress(LogicalDecodingContext *ctx, XLogRecPtr position, TransactionId xid, bool skipped)
 {
 	if (pq_is_send_pending() || mtm_lease_clock_ms() >= sender.attended_ms + POLL_MS)
-		attend(0);
+		process_replies_and_flush(0);
 }
 
 static void
@@ -327,7 +327,7 @@ send_changes(LogicalDecodingContext *ctx)
 		if (sender.announced != mtm_decoder_done())
 			send_keepalive(false);
 		mtm_request_wakeup_on_flush();
-		attend(ctx->reader->EndRecPtr < GetFlushRecPtr(NULL) ? 0 : POLL_MS);
+		process_replies_and_flush(ctx->reader->EndRecPtr < GetFlushRecPtr(NULL) ? 0 : POLL_MS);
 		ConditionVariableCancelSleep();
 	}
 }

@@ -124,7 +124,7 @@ mtm_contention_raise(Oid relid, uint64 key, uint8 mode)
 }
 
 void
-mtm_contention_lower(uint64 key, uint8 mode)
+mtm_contention_note_free_lock(uint64 key, uint8 mode)
 {
 	Row		   *row;
 

@@ -166,7 +166,7 @@ extern void mtm_fence_done(uint64 ctx, bool ok, uint64 index);
 /* A transaction of this node has lost over this row, or had to wait for it, in that enum cert_mode */
 extern void mtm_contention_raise(Oid relid, uint64 key, uint8 mode);
 /* Its fence was needless */
-extern void mtm_contention_lower(uint64 key, uint8 mode);
+extern void mtm_contention_note_free_lock(uint64 key, uint8 mode);
 /* For this session's transaction: may a row of the table be contended?  Is this one? */
 extern bool mtm_contention_in_table(Oid relid);
 extern bool mtm_contention_of_row(uint64 key, uint8 mode);

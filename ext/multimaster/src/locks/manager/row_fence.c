@@ -74,13 +74,13 @@ static MtmRowModes again;
 static TimestampTz again_until;
 
 /* F7: for the next fence of that row; rows may push each other out */
-typedef struct Needed
+typedef struct StrongerModeHint
 {
 	uint64		key;
 	uint8		mode;
-} Needed;
+} StrongerModeHint;
 
-static Needed needed[NEEDED_ROWS];
+static StrongerModeHint needed[NEEDED_ROWS];
 
 typedef enum Failure
 {
@@ -89,15 +89,15 @@ typedef enum Failure
 	CIRCLE_ON_THIS_NODE
 } Failure;
 
-typedef enum Moment
+typedef enum WaitPoint
 {
 	BEFORE_SNAPSHOT,
 	BEFORE_LOCK,
 	IN_COMMIT
-} Moment;
+} WaitPoint;
 
 static void
-give_up(void)
+release_hot_row_locks(void)
 {
 	if (fences.n > 0)
 		mtm_fence_ask(MTM_FENCE_ROWS, NULL, NULL, 0, 0);
@@ -110,7 +110,7 @@ raise_conflict(Oid relid, Failure failure)
 {
 	const char *table = get_rel_name(relid);
 
-	give_up();
+	release_hot_row_locks();
 	mtm_count_abort(MTM_ABORT_CERTIFICATION);
 	mtm_count_conflict(relid, MTM_ABORT_CERTIFICATION);
 	mtm_contention_session_lost();
@@ -133,14 +133,14 @@ raise_conflict(Oid relid, Failure failure)
 static void
 note_needed(uint64 key, uint8 mode)
 {
-	needed[key % NEEDED_ROWS] = (Needed) {key, mode};
+	needed[key % NEEDED_ROWS] = (StrongerModeHint) {key, mode};
 }
 
 /* F7; once, so that a session which goes on to share the row does share it */
 static uint8
 take_needed(uint64 key, uint8 mode)
 {
-	const Needed was = needed[key % NEEDED_ROWS];
+	const StrongerModeHint was = needed[key % NEEDED_ROWS];
 
 	if (was.key != key)
 		return mode;
@@ -214,7 +214,7 @@ fence_lasts_ms(void)
 
 /* Returns GRANTED, DEADLOCK, or REFUSED for all else */
 static MtmFenceState
-wait_for_answer(Oid relid, uint64 term, Moment moment, TimestampTz deadline, uint64 *index)
+wait_for_answer(Oid relid, uint64 term, WaitPoint moment, TimestampTz deadline, uint64 *index)
 {
 	TimestampTz look_at = TimestampTzPlusMilliseconds(mtm_steady_time(), LOOK_MS);
 	int			look_ms = LOOK_MS;
@@ -248,7 +248,7 @@ wait_for_answer(Oid relid, uint64 term, Moment moment, TimestampTz deadline, uin
 
 /* There is room for the key.  Returns as wait_for_answer(); unless GRANTED, F3 */
 static MtmFenceState
-get_fence(Oid relid, uint64 key, uint8 mode, Moment moment, TimestampTz deadline)
+get_fence(Oid relid, uint64 key, uint8 mode, WaitPoint moment, TimestampTz deadline)
 {
 	const uint64 applied = mtm_turn_applied();
 	const uint64 term = mtm_shared->term;
@@ -264,13 +264,13 @@ get_fence(Oid relid, uint64 key, uint8 mode, Moment moment, TimestampTz deadline
 		/* nobody expects BEGIN to fail */
 		if (answer == MTM_FENCE_DEADLOCK && moment != BEFORE_SNAPSHOT && has_locked_all_exclusively())
 			raise_conflict(relid, CIRCLE_OF_NODES);
-		give_up();
+		release_hot_row_locks();
 		waited_in_vain = true;
 		return answer;
 	}
 	in_line = false;
 	if (index <= applied)
-		mtm_contention_lower(key, mode);
+		mtm_contention_note_free_lock(key, mode);
 	else
 	{
 		mtm_contention_raise(relid, key, mode);
@@ -418,7 +418,7 @@ mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId subid)
 	mtm_row_locks_undo(subid);
 	/* nobody waits for the answer any more */
 	if (in_line)
-		give_up();
+		release_hot_row_locks();
 }
 
 void
@@ -434,7 +434,7 @@ mtm_row_fence_end(bool in_log)
 		mtm_contention_session_won();
 	}
 	mtm_row_locks_end();
-	give_up();
+	release_hot_row_locks();
 	waited_in_vain = false;
 	commit_deadline = 0;
 }

@@ -73,7 +73,7 @@ read_if_waiting(LockSlot *slot, MtmRowModes *rows)
 }
 
 static bool
-closes_circle(uint64 key, uint8 mode)
+would_deadlock(uint64 key, uint8 mode)
 {
 	MtmRowModes wanted = {0};
 
@@ -110,7 +110,7 @@ mtm_row_locks_want(uint64 key, uint8 mode)
 	mtm_row_modes_add(&mine->rows, key, mode);
 	mine->waits = true;
 	SpinLockRelease(&mine->mutex);
-	return mine->rows.n == 1 || !closes_circle(key, mode);
+	return mine->rows.n == 1 || !would_deadlock(key, mode);
 }
 
 void

@@ -30,7 +30,7 @@ typedef struct Column
 
 struct MtmCombined
 {
-	MtmEncounter e;
+	MtmMergeTarget e;
 	const MtmRelation *rel;
 	MtmColumnRecord record;
 	const MtmColumnItem **items;	/* by position in the change */
@@ -46,7 +46,7 @@ struct MtmCombined
 };
 
 static MtmCombined *
-begin(const MtmEncounter *e)
+begin(const MtmMergeTarget *e)
 {
 	MtmCombined *c = palloc0(sizeof(MtmCombined));
 
@@ -248,7 +248,7 @@ combine_update(MtmCombined *c, struct merge_result *result, TupleTableSlot *slot
 }
 
 MtmCombined *
-mtm_combine(const MtmEncounter *e, struct merge_result *result, TupleTableSlot *slot)
+mtm_combine(const MtmMergeTarget *e, struct merge_result *result, TupleTableSlot *slot)
 {
 	bool		updates = e->change->kind == MTM_CHANGE_UPDATE && e->old != NULL;
 	MemoryContext old;
@@ -318,7 +318,7 @@ mtm_combine_done(const MtmCombined *c)
 /* ---- a change of an earlier life ---- */
 
 Bitmapset *
-mtm_combine_changed_columns(const MtmEncounter *e, Datum *increments)
+mtm_combine_changed_columns(const MtmMergeTarget *e, Datum *increments)
 {
 	const MtmCombined *c = begin(e);
 	Bitmapset  *columns = NULL;
@@ -339,7 +339,7 @@ mtm_combine_changed_columns(const MtmEncounter *e, Datum *increments)
 }
 
 bool
-mtm_combine_skipped(const MtmEncounter *e, enum merge_op op)
+mtm_combine_skipped(const MtmMergeTarget *e, enum merge_op op)
 {
 	MemoryContext old;
 	MtmCombined *c;
@@ -363,7 +363,7 @@ mtm_combine_skipped(const MtmEncounter *e, enum merge_op op)
 	if (slot == NULL)
 	{
 		/* The winner may have committed after the row was looked up */
-		mtm_merge_look_again(e->table);
+		mtm_merge_refresh_snapshot(e->table);
 		return !mtm_lookup(e->table, e->link, e->change);
 	}
 	if (!mtm_merge_write(e, slot))
@@ -375,7 +375,7 @@ mtm_combine_skipped(const MtmEncounter *e, enum merge_op op)
 static void
 cancel_truncated(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *arg)
 {
-	MtmEncounter *e = arg;
+	MtmMergeTarget *e = arg;
 
 	e->table = table;
 	e->link = link;
@@ -388,7 +388,7 @@ mtm_combine_truncated(MtmChangeRelation *name, Relation rel, TupleTableSlot *row
 					  const MtmMergeEntry *entry)
 {
 	MtmChange	change = {.kind = MTM_CHANGE_DELETE,.life = truncated,.rel = name};
-	MtmEncounter e = {.change = &change,.entry = entry,.old = row};
+	MtmMergeTarget e = {.change = &change,.entry = entry,.old = row};
 	MemoryContext of_truncate = mtm_change_context;
 
 	if (!mtm_relation(rel)->has_delta)

@@ -497,7 +497,7 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 	fetched = NULL;
 }
 
-/* ---- a statement that was stored here (settle.c) ---- */
+/* ---- a statement that was stored here (ddl_outcome.c) ---- */
 
 void
 mtm_merge_stored(MtmChangeSource source, void *arg, MtmMergeEntry *entry)

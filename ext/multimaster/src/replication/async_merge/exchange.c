@@ -13,7 +13,7 @@
  * X2. A node cannot go on without an entry: an error that lasts is shown (mtm.status()) and
  *	   tried again, until it passes or the node is resumed (resume.c).  Its own sessions go on writing.
  * X3. A node gets its own statements from nobody.  While it does not know what became of one
- *	   (settle.c), it merges nothing: the others may have written by the new definitions.
+ *	   (ddl_outcome.c), it merges nothing: the others may have written by the new definitions.
  * X4. If it then executes the statement, the entry gets its original place, ahead of what was
  *	   written to other tables meanwhile.  So the journal must still be in the same generation.
  *
@@ -147,7 +147,7 @@ publish_link(const MtmPeer *peer, bool connected)
 }
 
 static void
-rest(MtmPeer *peer, const char *why)
+disconnect_peer(MtmPeer *peer, const char *why)
 {
 	if (peer->state == PEER_CONNECTS)
 		mtm_connect_end(&peer->connect);
@@ -196,7 +196,7 @@ ask(MtmPeer *peer)
 {
 	if (!send_question(peer, peer->place, PG_INT32_MAX))
 	{
-		rest(peer, PQerrorMessage(peer->conn));
+		disconnect_peer(peer, PQerrorMessage(peer->conn));
 		return;
 	}
 	peer->state = PEER_ASKED;
@@ -212,7 +212,7 @@ wait_for_news(MtmPeer *peer)
 	snprintf(query, sizeof(query), "CALL mtm.wait_for_news(%d, %d)", mtm_shared->my_id, WAIT_FOR_NEWS_MS);
 	if (!PQsendQuery(peer->conn, query))
 	{
-		rest(peer, PQerrorMessage(peer->conn));
+		disconnect_peer(peer, PQerrorMessage(peer->conn));
 		return;
 	}
 	peer->state = PEER_WAITS;
@@ -309,7 +309,7 @@ note_clock(MtmPeer *peer, TimestampTz clock)
 
 /* How much it has of each node; all that it will ever send of them is newer */
 static void
-note_knowledge(MtmPeer *peer, const PGresult *answer)
+update_peer_positions(MtmPeer *peer, const PGresult *answer)
 {
 	int			row = PQntuples(answer) - 1;
 	const char *array = PQgetvalue(answer, row, ANSWER_UPTO);
@@ -384,7 +384,7 @@ handle_error(MtmPeer *peer, ErrorData *error)
 	StartTransactionCommand();
 	mtm_progress_read(peer->id, &upto, &peer->place);
 	CommitTransactionCommand();
-	rest(peer, why);
+	disconnect_peer(peer, why);
 	mtm_link_failed(peer->id, MTM_LINK_OWN_ERROR, MTM_CAUSE_NONE, why);
 	peer->backlog = true;
 	peer->due_ms = now_ms() + Min(ERROR_RETRY_MIN_MS << Min(attempts, 12),
@@ -398,7 +398,7 @@ mtm_peers_forget_promises(int node)
 	{
 		/* An answer that is under way leaves out what we claimed to have */
 		if (peers[i].id != 0)
-			rest(&peers[i], "a node was set back to an earlier time");
+			disconnect_peer(&peers[i], "a node was set back to an earlier time");
 		peers[i].known[node] = 0;
 	}
 }
@@ -418,7 +418,7 @@ has_same_history(MtmPeer *peer, const PGresult *answer)
 	/* Promises may have been withdrawn */
 	mtm_merge_forget();
 	snprintf(why, sizeof(why), MTM_FORK_MESSAGE, forked);
-	rest(peer, why);
+	disconnect_peer(peer, why);
 	return false;
 }
 
@@ -436,7 +436,7 @@ try_merge(MtmPeer *peer, const PGresult *answer)
 		if (usable)
 		{
 			mtm_merge_answer(peer, answer, peer->attempts > 0, &peer->place);
-			note_knowledge(peer, answer);
+			update_peer_positions(peer, answer);
 			mtm_removed_note_merged(peer->id, answer);
 		}
 	}
@@ -500,7 +500,7 @@ take_answer(MtmPeer *peer)
 
 	if (!PQconsumeInput(peer->conn))
 	{
-		rest(peer, PQerrorMessage(peer->conn));
+		disconnect_peer(peer, PQerrorMessage(peer->conn));
 		return;
 	}
 	if (!is_complete(peer))
@@ -523,9 +523,9 @@ take_answer(MtmPeer *peer)
 		MtmCause	cause = mtm_cause_of_answer(answer);
 
 		if (state != NULL && strcmp(state, MTM_PARTED_SQLSTATE) == 0)
-			mtm_journal_give_up(MTM_CAUSE_PARTED, MTM_PARTED_REASON);
+			mtm_journal_disable_node(MTM_CAUSE_PARTED, MTM_PARTED_REASON);
 		PQclear(answer);
-		rest(peer, why);
+		disconnect_peer(peer, why);
 		if (said_so && worked)
 			mtm_link_failed(peer->id, MTM_LINK_UNREACHABLE, MTM_CAUSE_NONE, "its server ended the connection");
 		else if (said_so)
@@ -575,7 +575,7 @@ serve_peer(MtmPeer *peer, bool ready)
 			if (ready)
 				take_answer(peer);
 			else if (now_ms() >= peer->due_ms)
-				rest(peer, "it does not answer");
+				disconnect_peer(peer, "it does not answer");
 			break;
 	}
 }
@@ -590,7 +590,7 @@ load_members(void)
 
 	mtm_conflict_log_load();
 	if ((mtm_shared->retired & MTM_RETIRED_NODE(mtm_shared->my_id)) != 0)
-		mtm_journal_give_up(MTM_CAUSE_PARTED, MTM_PARTED_REASON);
+		mtm_journal_disable_node(MTM_CAUSE_PARTED, MTM_PARTED_REASON);
 	if (mtm_shared->disabled)
 		n = 0;
 	for (int id = 1; id <= MTM_MAX_NODES; id++)
@@ -611,7 +611,7 @@ load_members(void)
 			continue;
 		}
 		if (peer->id != 0)
-			rest(peer, "the members have changed");
+			disconnect_peer(peer, "the members have changed");
 		memset(peer, 0, sizeof(*peer));
 		if (m != NULL)
 		{
@@ -771,7 +771,7 @@ rotate_generations(void)
 }
 
 static void
-keep_house(void)
+run_housekeeping(void)
 {
 	const bool	is_due = now_ms() >= next_housekeeping_ms;
 	ErrorData  *volatile error = NULL;
@@ -784,7 +784,7 @@ keep_house(void)
 	PG_TRY();
 	{
 		mtm_removed_adopt();
-		mtm_settle();
+		mtm_resolve_pending_ddl();
 		statement_fails = false;
 		if (is_due)
 		{
@@ -919,7 +919,7 @@ mtm_exchange(void)
 		mtm_background_housekeeping();
 		if (mtm_members_have_changed())
 			load_members();
-		keep_house();
+		run_housekeeping();
 		serve_resume();
 		if (sockets_changed)
 			set = make_wait_set(set);
@@ -941,6 +941,6 @@ mtm_exchange(void)
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		if (peers[i].id != 0)
-			rest(&peers[i], "this server is no longer a node");
+			disconnect_peer(&peers[i], "this server is no longer a node");
 	}
 }

@@ -489,7 +489,7 @@ report_orphans(MtmReference *ref, const MtmMergeEntry *entry)
 
 /* Ends the queue; its references that have orphans are reported, or added to broken.  entry may be NULL. */
 static void
-sift(Queue **from, const MtmMergeEntry *entry)
+find_orphans_in_queue(Queue **from, const MtmMergeEntry *entry)
 {
 	Queue	   *queue = *from;
 	MtmOwnRights rights;
@@ -539,13 +539,13 @@ mtm_foreign_prepare(void)
 void
 mtm_foreign_check(const MtmMergeEntry *entry)
 {
-	sift(&touched, entry);
+	find_orphans_in_queue(&touched, entry);
 }
 
 bool
 mtm_foreign_is_broken(void)
 {
-	sift(&broken, NULL);
+	find_orphans_in_queue(&broken, NULL);
 	return broken != NULL;
 }
 

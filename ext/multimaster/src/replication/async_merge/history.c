@@ -40,7 +40,7 @@ static const char *const conflict_name[MTM_CONFLICTS] = {
 	[MTM_CONFLICT_GENERATED] = "generated_column_failed",
 };
 
-typedef struct Lost
+typedef struct ConflictRecord
 {
 	int			conflict;
 	bool		remote_wins;
@@ -50,10 +50,10 @@ typedef struct Lost
 	Datum		local;
 	merge_version local_version;
 	const char *resolution;		/* NULL: it follows from remote_wins */
-} Lost;
+} ConflictRecord;
 
 static const char *
-resolution_of(const Lost *lost)
+resolution_of(const ConflictRecord *lost)
 {
 	return lost->resolution != NULL ? lost->resolution : lost->remote_wins ? "apply_remote" : "skip";
 }
@@ -103,7 +103,7 @@ is_listed(const char *list, const char *name)
 }
 
 static void
-tell_log(const NameData *nspname, const NameData *relname, const Lost *lost)
+tell_log(const NameData *nspname, const NameData *relname, const ConflictRecord *lost)
 {
 	const char *resolution = resolution_of(lost);
 
@@ -234,7 +234,7 @@ as_exact_json(Relation rel, Datum row)
 	" remote_row, local_row, local_origin, local_time) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)"
 
 static void
-write_line(Relation rel, const Lost *lost)
+write_line(Relation rel, const ConflictRecord *lost)
 {
 	Datum		discarded = lost->remote_wins || lost->remote == 0 ? lost->local : lost->remote;
 	bool		restorable = discarded != 0 && mtm_objects_are_since(MTM_EXTENDED_SINCE);
@@ -289,7 +289,7 @@ void
 mtm_conflict_note(MtmTable *table, int conflict, const MtmMergeEntry *entry, bool remote_wins,
 				  TupleTableSlot *remote, TupleTableSlot *local, merge_version local_version)
 {
-	Lost		lost = {conflict, remote_wins, mtm_version_node(entry->version), mtm_version_time(entry->version)};
+	ConflictRecord lost = {conflict, remote_wins, mtm_version_node(entry->version), mtm_version_time(entry->version)};
 	MemoryContext old;
 
 	if (conflict == MERGE_NONE || conflict_name[conflict] == NULL)
@@ -313,7 +313,7 @@ void
 mtm_conflict_note_repair(Relation rel, int conflict, const char *resolution, Datum remote, merge_version remote_version,
 						 Datum local, merge_version local_version)
 {
-	Lost		lost = {conflict, strcmp(resolution, "skip") != 0, mtm_shared->my_id, GetCurrentTimestamp(), remote, local,
+	ConflictRecord lost = {conflict, strcmp(resolution, "skip") != 0, mtm_shared->my_id, GetCurrentTimestamp(), remote, local,
 	local_version, resolution};
 
 	if (remote_version != 0)

@@ -577,7 +577,7 @@ equal_images(MtmImage a, MtmImage b)
 }
 
 static struct merge_item *
-rival(struct merge_item *item, int c, MtmImage image)
+find_duplicate_row(struct merge_item *item, int c, MtmImage image)
 {
 	MtmItem    *found = find_by_index(image, image->table->constraints[c].index, item->image != NULL ? &mtm_item(item)->tid : NULL);
 
@@ -661,7 +661,7 @@ mtm_items_set_callbacks(struct merge_db *db)
 	db->compare = compare;
 	db->same = same;
 	db->equal = equal_images;
-	db->rival = rival;
+	db->rival = find_duplicate_row;
 	db->locate = locate;
 	db->write = write_item;
 }

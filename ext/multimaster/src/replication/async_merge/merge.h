@@ -4,7 +4,7 @@
  *		What the other nodes of an asynchronous cluster wrote is fetched and merged.
  *
  *	 exchange.c		one process, with a connection to each of the others
- *	 forks.c		has a node been set back to an earlier time?
+ *	 timeline_check.c		has a node been set back to an earlier time?
  *	 entries.c		what it gets: entries of journals, in transactions of this node
  *	 rows.c			one row: which change stays
  *	 combine.c		... by column, and with delta columns
@@ -16,7 +16,7 @@
  *	 unique.c		two rows with the same value of a unique key
  *	 resolution.h	the files that repair unique and foreign keys
  *	 history.c		what has lost: mtm.conflict_history
- *	 settle.c		statements that change definitions: what became of them?
+ *	 ddl_outcome.c		statements that change definitions: what became of them?
  *	 resume.c		the request to get past an entry that keeps failing
  *	 force.c		... and what is left out for that
  *	 members.c		who belongs to the cluster: mtm.members

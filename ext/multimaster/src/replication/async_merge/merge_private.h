@@ -39,7 +39,7 @@ extern int64 mtm_answer_int(const PGresult *answer, int row, int column);
 /* Closes all connections, and forgets what was said over them about that node's progress */
 extern void mtm_peers_forget_promises(int node);
 
-/* ---- forks.c ---- */
+/* ---- timeline_check.c ---- */
 
 #define MTM_FORK_MESSAGE	"it knows another history of node %d, whose data directory was set back"
 
@@ -120,10 +120,10 @@ extern void mtm_force_change(const MtmChange *change, MtmMergeEntry *entry);
 extern merge_version mtm_forced_entry(void);
 extern void mtm_force_end_transaction(bool committed);
 
-/* ---- settle.c ---- */
+/* ---- ddl_outcome.c ---- */
 
 /* Now and then, outside of transactions: what became of a statement that was stored here? */
-extern void mtm_settle(void);
+extern void mtm_resolve_pending_ddl(void);
 extern void mtm_settle_end(void);
 
 /* ---- rows.c ---- */
@@ -131,7 +131,7 @@ extern void mtm_settle_end(void);
 extern void mtm_merge_row(const MtmChange *change, const MtmMergeEntry *entry);
 extern void mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry);
 /* The active snapshot shows what others have committed meanwhile */
-extern void mtm_merge_look_again(MtmTable *table);
+extern void mtm_merge_refresh_snapshot(MtmTable *table);
 
 /* ---- unique.c ---- */
 

@@ -74,7 +74,7 @@ find_link(Relation rel, const MtmRowKey *key, merge_version life, MtmStoredImage
 
 /* Stores the update as a row of rel, which may be another partition, with increments in its delta columns */
 static void
-keep_update(const MtmEncounter *e, TupleTableSlot *remote, Relation rel, const MtmRowKey *key, merge_version life, bool moved)
+keep_update(const MtmMergeTarget *e, TupleTableSlot *remote, Relation rel, const MtmRowKey *key, merge_version life, bool moved)
 {
 	const MtmRelation *from = mtm_relation(e->table->rel);
 	TupleTableSlot *row = ExecStoreAllNullTuple(MakeSingleTupleTableSlot(RelationGetDescr(rel), &TTSOpsVirtual));
@@ -101,7 +101,7 @@ keep_update(const MtmEncounter *e, TupleTableSlot *remote, Relation rel, const M
 }
 
 static void
-forward_update(const MtmEncounter *e, TupleTableSlot *remote, enum merge_conflict conflict)
+forward_update(const MtmMergeTarget *e, TupleTableSlot *remote, enum merge_conflict conflict)
 {
 	Relation	rel = table_open(e->key.relid, NoLock);
 	MtmRowKey	key = e->key;
@@ -129,7 +129,7 @@ forward_update(const MtmEncounter *e, TupleTableSlot *remote, enum merge_conflic
 }
 
 void
-mtm_missed_note(const MtmEncounter *e, TupleTableSlot *remote, struct merge_result result)
+mtm_missed_note(const MtmMergeTarget *e, TupleTableSlot *remote, struct merge_result result)
 {
 	static merge_version moved_by = 0;
 	const MtmChange *change = e->change;

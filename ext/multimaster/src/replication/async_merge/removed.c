@@ -104,7 +104,7 @@ mtm_removed_note_dropped(void)
 	mtm_journal->dropped = mtm_shared->retired;
 	SpinLockRelease(&mtm_journal->mutex);
 	publish_collected();
-	mtm_journal_hurry();
+	mtm_journal_skip_send_delay();
 }
 
 bool

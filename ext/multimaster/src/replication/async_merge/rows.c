@@ -31,7 +31,7 @@
 #include "combine.h"
 
 void
-mtm_merge_look_again(MtmTable *table)
+mtm_merge_refresh_snapshot(MtmTable *table)
 {
 	CHECK_FOR_INTERRUPTS();
 	mtm_rows_see_own_changes();
@@ -86,7 +86,7 @@ was_referred_to(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *slo
 
 /* A row that was deleted or moved away here comes back if the origin has given it another key */
 static void
-note_revival(const MtmEncounter *e, TupleTableSlot *slot, bool taken)
+note_revival(const MtmMergeTarget *e, TupleTableSlot *slot, bool taken)
 {
 	static merge_version moved_by = 0;
 
@@ -97,7 +97,7 @@ note_revival(const MtmEncounter *e, TupleTableSlot *slot, bool taken)
 
 /* What conflict resolution may need later.  slot is NULL for a deletion. */
 static void
-keep_images(const MtmEncounter *e, TupleTableSlot *slot, struct merge_result result)
+keep_images(const MtmMergeTarget *e, TupleTableSlot *slot, struct merge_result result)
 {
 	const MtmChange *change = e->change;
 	bool		inserts = change->kind == MTM_CHANGE_INSERT;
@@ -135,7 +135,7 @@ write_row(MtmTable *table, MtmTableLink *link, TupleTableSlot *slot, TupleTableS
 }
 
 bool
-mtm_merge_write(const MtmEncounter *e, TupleTableSlot *slot)
+mtm_merge_write(const MtmMergeTarget *e, TupleTableSlot *slot)
 {
 	MtmTable   *table = e->table;
 	List	   *not_enforced = table->not_enforced;
@@ -199,7 +199,7 @@ merge_without_key(MtmTable *table, MtmTableLink *link, const MtmChange *change, 
 	}
 	slot = mtm_row_new(table, link, change, NULL);
 	while ((unique = mtm_unique_settle(table, slot, NULL, entry)) == MTM_UNIQUE_CHANGED)
-		mtm_merge_look_again(table);
+		mtm_merge_refresh_snapshot(table);
 	if (unique == MTM_UNIQUE_LOST)
 		return;
 	mtm_row_insert(table, link, slot);
@@ -235,20 +235,20 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 		struct merge_row row;
 		struct merge_result result;
 		merge_version before;
-		MtmEncounter encounter;
+		MtmMergeTarget encounter;
 		MtmCombined *combined;
 		MtmUniqueResult unique = MTM_UNIQUE_FREE;
 
 		mtm_row_key(mtm_relation(table->rel), slot, &key);
 		mtm_versions_get(&key, true, &row);
 		before = row.known ? row.version : 0;
-		encounter = (MtmEncounter) {table, link, change, entry, key, row, old};
+		encounter = (MtmMergeTarget) {table, link, change, entry, key, row, old};
 		result = merge_apply(&row, mtm_truncated_at(mtm_relation(table->rel)), &c);
 		if (result.verdict == MERGE_SKIP)
 		{
 			if (result.conflict != MERGE_TRUNCATED && !mtm_combine_skipped(&encounter, op))
 			{
-				mtm_merge_look_again(table);
+				mtm_merge_refresh_snapshot(table);
 				continue;
 			}
 			keep_images(&encounter, op == MERGE_OP_DELETE ? NULL : slot, result);
@@ -274,7 +274,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 				tid = old->tts_tid;
 				if (mtm_row_delete_ext(table, &tid, change->moved) != TM_Ok)
 				{
-					mtm_merge_look_again(table);
+					mtm_merge_refresh_snapshot(table);
 					continue;
 				}
 				if (result.conflict != MERGE_NONE)
@@ -299,7 +299,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 				tid = old->tts_tid;
 				if (mtm_row_delete(table, &tid) != TM_Ok)
 				{
-					mtm_merge_look_again(table);
+					mtm_merge_refresh_snapshot(table);
 					continue;
 				}
 			}
@@ -331,7 +331,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 				mtm_versions_hold(&key);
 			return;
 		}
-		mtm_merge_look_again(table);
+		mtm_merge_refresh_snapshot(table);
 	}
 }
 

@@ -35,7 +35,7 @@
  * and not with the entry's snapshot: whoever was waited for has committed since.
  */
 static bool
-has_news(Oid relid, const struct merge_seen *seen)
+has_unseen_changes(Oid relid, const struct merge_seen *seen)
 {
 	Datum		upto[MERGE_STEP];
 	ArrayType  *array;
@@ -138,7 +138,7 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 
 	mtm_rows_see_own_changes();
 	mtm_tables_close_all();
-	/* has_news() reads the tables */
+	/* has_unseen_changes() reads the tables */
 	mtm_versions_flush(entry->generation);
 	for (int i = 0; i < change->n_truncate; i++)
 	{
@@ -147,7 +147,7 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 									   agreed ? AccessExclusiveLock : ExclusiveLock);
 
 		rels = lappend(rels, rel);
-		news = news || has_news(RelationGetRelid(rel), &entry->seen) || !exclude_readers(RelationGetRelid(rel), deadline);
+		news = news || has_unseen_changes(RelationGetRelid(rel), &entry->seen) || !exclude_readers(RelationGetRelid(rel), deadline);
 	}
 	foreach(lc, rels)
 	{

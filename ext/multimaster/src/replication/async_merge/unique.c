@@ -187,7 +187,7 @@ choose(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, ItemPointer t
 			mtm_deleted_keep(table->rel, other);
 			mtm_foreign_gone(table->rel, other);
 			mtm_own_delete(table, other);
-			mtm_merge_look_again(table);
+			mtm_merge_refresh_snapshot(table);
 			result = MTM_UNIQUE_FREE;
 		}
 	}
@@ -210,7 +210,7 @@ choose_without_key(MtmTable *table, TupleTableSlot *slot, ItemPointer tid, const
 		else if (mtm_row_delete(table, tid) == TM_Ok)
 		{
 			mtm_foreign_gone(table->rel, other);
-			mtm_merge_look_again(table);
+			mtm_merge_refresh_snapshot(table);
 			result = MTM_UNIQUE_FREE;
 		}
 		if (result != MTM_UNIQUE_CHANGED)

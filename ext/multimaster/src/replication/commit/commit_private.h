@@ -81,7 +81,7 @@ typedef bool (*MtmEntryVisitor) (uint64 index, const struct wire_entry *entry, c
 /* Visits the applied transactions in (seen, upto].  Returns the index up to which all were read and accepted. */
 extern uint64 mtm_recheck_scan(uint64 seen, uint64 upto, MtmEntryVisitor visitor, void *arg);
 
-/* ---- DDL that has committed while this transaction was open (past_ddl.c) ---- */
+/* ---- DDL that has committed while this transaction was open (concurrent_ddl.c) ---- */
 
 /* Before and after the transaction is shipped.  Both raise an error on a conflict.  false: it has to be shipped again. */
 extern void mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt);

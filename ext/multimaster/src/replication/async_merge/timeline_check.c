@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * forks.c
+ * timeline_check.c
  *		Before an answer is merged: do both nodes know the same history of every node?
  *
  * The rules T3 to T5 are in core/merge/timeline.h, and tests/sim/sim_restore.c tests them.
@@ -60,14 +60,14 @@ mtm_forks_start(void)
 
 /* T5: we have followed a restored node, and the sender knows what it lost */
 static void
-give_way(int node, int sender, const struct timeline *theirs, merge_version common)
+adopt_peer_timeline(int node, int sender, const struct timeline *theirs, merge_version common)
 {
 	merge_version newest = mtm_journal_newest_of(node);
 
 	if (newest > common)
 	{
-		mtm_journal_give_up(MTM_CAUSE_SET_BACK,
-							psprintf("it has merged changes from node %d, whose " MTM_SET_BACK_PHRASE
+		mtm_journal_disable_node(MTM_CAUSE_SET_BACK,
+								 psprintf("it has merged changes from node %d, whose " MTM_SET_BACK_PHRASE
 									 ", and node %d knows the history that was lost there", node, sender));
 		return;
 	}
@@ -100,7 +100,7 @@ find_fork(int sender, const struct timeline *ours, const struct timeline *theirs
 		if (verdict != TIMELINE_CONSISTENT)
 			forked = node;
 		if (verdict == TIMELINE_OURS_RESTORED && resolve)
-			give_way(node, sender, &theirs[node], common);
+			adopt_peer_timeline(node, sender, &theirs[node], common);
 	}
 	return forked;
 }

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * refresh.c
+ * incremental_copy.c
  *		An old data directory becomes a base backup, by what differs.
  *
  * As pg_basebackup, between pg_backup_start() and pg_backup_stop(), while the server
@@ -21,7 +21,7 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "refresh.h"
+#include "incremental_copy.h"
 
 #include <dirent.h>
 #include <endian.h>

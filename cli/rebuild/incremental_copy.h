@@ -1,12 +1,12 @@
 /*-------------------------------------------------------------------------
  *
- * refresh.h
+ * incremental_copy.h
  *		An old data directory becomes a base backup, by what differs.
  *
  *-------------------------------------------------------------------------
  */
-#ifndef REFRESH_H
-#define REFRESH_H
+#ifndef INCREMENTAL_COPY_H
+#define INCREMENTAL_COPY_H
 
 #include "../standby/standby.h"
 
@@ -25,4 +25,4 @@ extern bool refresh_is_offered(const struct primary *p);
  */
 extern enum mtm_exit refresh_directory(const char *dir, const struct primary *p, int max_rate_kb);
 
-#endif							/* REFRESH_H */
+#endif							/* INCREMENTAL_COPY_H */

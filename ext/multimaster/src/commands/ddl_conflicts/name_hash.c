@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * words.c
+ * name_hash.c
  *		Reduces names, digests and free text to hashes.
  *
  * Identifiers are compared as a whole.  Free text, such as a function body, is assumed to refer to every object whose

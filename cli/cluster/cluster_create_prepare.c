@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * cluster_create_mend.c
+ * cluster_create_prepare.c
  *		Makes of servers what preflight.c asked for, through SQL.
  *
  * Each change is one that may be made twice, so whoever was interrupted gives the

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * past.c
+ * row_history.c
  *		What the records of a row say about its past.
  *
  * Records are made in the order of arrival, which differs between nodes.  States are sorted by
@@ -8,7 +8,7 @@
  *
  *-------------------------------------------------------------------------
  */
-#include "past.h"
+#include "row_history.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -98,7 +98,7 @@ comes_too_late(const struct merge_record *record, const struct ending *endings, 
 	return low > 0 && record->born < endings[low - 1].born;
 }
 
-/* A change of an earlier life may name it by its origin's horizon (merge_life()) */
+/* A change of an earlier life may name it by its origin's horizon (merge_row_incarnation()) */
 static merge_version
 earlier_life(const struct merge_item *item, const struct merge_record *change)
 {
@@ -265,7 +265,7 @@ was_displaced(const struct merge_db *db, const struct merge_item *source, const 
 }
 
 struct merge_item *
-merge_past_heir(const struct merge_db *db, struct merge_item *item)
+merge_find_moved_row(const struct merge_db *db, struct merge_item *item)
 {
 	for (int hops = 0; item != NULL && hops < MAX_HOPS; hops++)
 	{
@@ -287,7 +287,7 @@ merge_past_survivor(const struct merge_db *db, struct merge_item *first)
 
 	for (int hops = 0; hops < MAX_HOPS; hops++)
 	{
-		if (merge_past_heir(db, item) != NULL)
+		if (merge_find_moved_row(db, item) != NULL)
 			return item;
 		if (merge_new_survivor(item) != NULL)
 			item = merge_new_survivor(item);
@@ -421,7 +421,7 @@ merge_past_moved_both_ways(const struct merge_item *item, const struct merge_ite
 }
 
 bool
-merge_past_is_tangled(const struct merge_db *db, struct merge_item *item)
+merge_key_was_reused(const struct merge_db *db, struct merge_item *item)
 {
 	struct merge_item *keys[MERGE_MAX_SEARCHED] = {item};
 	int			n_keys = 1;

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * runs.c
+ * own_timeline.c
  *		This node's own timeline (core/merge/timeline.h).
  *
  * It is a file and not a table, because a run is recorded before any transaction may commit.
@@ -128,8 +128,8 @@ mtm_own_timeline_check(const struct timeline *known, int witness)
 void
 mtm_disable_set_back(int witness)
 {
-	mtm_journal_give_up(MTM_CAUSE_SET_BACK,
-						psprintf("its " MTM_SET_BACK_PHRASE ", and node %d has changes from here that it lacks, or knows of them;"
+	mtm_journal_disable_node(MTM_CAUSE_SET_BACK,
+							 psprintf("its " MTM_SET_BACK_PHRASE ", and node %d has changes from here that it lacks, or knows of them;"
 								 " call mtm.part_node() with force on another node, and let it join again",
 								 witness));
 }

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * past_ddl.c
+ * concurrent_ddl.c
  *		Lets a transaction commit after DDL that it has not seen, if that DDL does not concern it.
  *
  * The leader rejects DDL, and rows that rely on functions or object names, if any DDL was ordered after their key's seen.

@@ -1,12 +1,12 @@
 /*-------------------------------------------------------------------------
  *
- * past.h
+ * row_history.h
  *		What the records of a row say about its past.  Private to resolve.c.
  *
  *-------------------------------------------------------------------------
  */
-#ifndef MERGE_PAST_H
-#define MERGE_PAST_H
+#ifndef MERGE_ROW_HISTORY_H
+#define MERGE_ROW_HISTORY_H
 
 #include "resolve.h"
 
@@ -39,7 +39,7 @@ extern struct merge_claim merge_past_claim(const struct merge_db *db, struct mer
 extern struct merge_holder merge_past_holder(const struct merge_db *db, struct merge_item *child, int c,
 											 const struct merge_image *image, bool reachable);
 /* The item that has this one's row now, or NULL if the row was deleted */
-extern struct merge_item *merge_past_heir(const struct merge_db *db, struct merge_item *item);
+extern struct merge_item *merge_find_moved_row(const struct merge_db *db, struct merge_item *item);
 /* S8: the last in the chain of survivors, which may be deleted.  The item itself if there is none. */
 extern struct merge_item *merge_past_survivor(const struct merge_db *db, struct merge_item *item);
 
@@ -58,7 +58,7 @@ extern bool merge_past_has_moved(const struct merge_db *db, const struct merge_i
 								 const struct merge_image *image);
 extern bool merge_past_moved_both_ways(const struct merge_item *item, const struct merge_item *other);
 /* Do moves connect it to a key that several rows have used? */
-extern bool merge_past_is_tangled(const struct merge_db *db, struct merge_item *item);
+extern bool merge_key_was_reused(const struct merge_db *db, struct merge_item *item);
 extern const struct merge_image *merge_past_last_image(const struct merge_item *item);
 extern bool merge_past_moved_since(const struct merge_item *item, int state);
 /* The state of move->other, which must be loaded too, in which the move has not happened */

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * data_strays.c
+ * data_unknown_files.c
  *		Unknown files in the directories that the server manages (D4).
  *
  * Such a file cannot be deleted, because it may be the user's.  Nor can it stay:

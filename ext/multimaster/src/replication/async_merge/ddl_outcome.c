@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * settle.c
+ * ddl_outcome.c
  *		Statements that change definitions, as the other nodes carry them out: whether
  *		they can, and what became of one whose session was lost.
  *
@@ -208,7 +208,7 @@ ask(int id, const char *conninfo, const Statement *s, bool give_up, char *answer
 }
 
 static void
-carry_out(Statement *s)
+execute_stored_ddl(Statement *s)
 {
 	static MemoryContext context = NULL;
 	Stored		stored = {.version = s->entry.version};
@@ -259,7 +259,7 @@ ask_remaining(Statement *s, uint32 removed)
 			all_undecided = false;
 		else if (strcmp(answer, "done") == 0)
 		{
-			carry_out(s);
+			execute_stored_ddl(s);
 			return;
 		}
 		else
@@ -309,7 +309,7 @@ ask_others(Statement *s)
 			if (strcmp(answer, "done") == 0)
 			{
 				/* should it come with a journal, too, it is known by its number */
-				carry_out(s);
+				execute_stored_ddl(s);
 				return;
 			}
 			if (strcmp(answer, "refused") == 0)
@@ -325,7 +325,7 @@ ask_others(Statement *s)
 	}
 	update("UPDATE mtm.statements SET known = known | $2 WHERE version = $1", version, s->known);
 	if ((s->among & ~s->known) == 0)
-		carry_out(s);
+		execute_stored_ddl(s);
 }
 
 /* Also after an error */
@@ -341,7 +341,7 @@ mtm_settle_end(void)
 }
 
 void
-mtm_settle(void)
+mtm_resolve_pending_ddl(void)
 {
 	static merge_version waits_for = 0;
 	static uint64 since_ms = 0;

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * suspects.c
+ * failing_triggers.c
  *		Finds out whether triggers are the reason why a transaction cannot be applied.
  *
  * A trigger that succeeds can still cause an error later.  It may send a notification in a
@@ -19,7 +19,7 @@
 #include "shield_private.h"
 
 /* A transaction that has failed */
-typedef struct Case
+typedef struct FailedTransaction
 {
 	struct wire_txid txid;
 	int			failures;
@@ -27,7 +27,7 @@ typedef struct Case
 	bool		cleared;
 	int			sqlerrcode;
 	char		message[MTM_REASON_MAX];
-} Case;
+} FailedTransaction;
 
 /* A local transaction */
 typedef struct Attempt
@@ -38,18 +38,18 @@ typedef struct Attempt
 } Attempt;
 
 /* By origin: an asynchronous cluster merges other origins' transactions between two attempts */
-static Case cases[MTM_MAX_NODES + 1];
+static FailedTransaction cases[MTM_MAX_NODES + 1];
 static Attempt current;
 static Attempt aborted;
 
 /* The triggers that the current attempt has skipped, and why */
 static List *skipped = NIL;
-static Case *skipped_for = NULL;
+static FailedTransaction *skipped_for = NULL;
 
-static Case *
+static FailedTransaction *
 find_case(const struct wire_txid *txid)
 {
-	Case	   *c = txid->origin <= MTM_MAX_NODES ? &cases[txid->origin] : NULL;
+	FailedTransaction *c = txid->origin <= MTM_MAX_NODES ? &cases[txid->origin] : NULL;
 
 	return c != NULL && c->txid.epoch == txid->epoch && c->txid.number == txid->number ? c : NULL;
 }
@@ -71,7 +71,7 @@ bool
 mtm_suspects_note_failure(const ErrorData *error)
 {
 	Attempt		attempt = aborted;
-	Case	   *c = find_case(&attempt.txid);
+	FailedTransaction *c = find_case(&attempt.txid);
 
 	aborted = (Attempt) {0};
 	if (attempt.entries != 1 || !attempt.has_triggers || attempt.txid.origin > MTM_MAX_NODES)
@@ -79,7 +79,7 @@ mtm_suspects_note_failure(const ErrorData *error)
 	if (c == NULL)
 	{
 		c = &cases[attempt.txid.origin];
-		*c = (Case) {.txid = attempt.txid};
+		*c = (FailedTransaction) {.txid = attempt.txid};
 	}
 	if (c->without_triggers)
 	{
@@ -108,7 +108,7 @@ mtm_suspects_begin_entry(void)
 bool
 mtm_suspects_skip(const MtmShielded *trigger)
 {
-	Case	   *c = find_case(&current.txid);
+	FailedTransaction *c = find_case(&current.txid);
 	MemoryContext old;
 	ListCell   *lc;
 

@@ -1,6 +1,6 @@
 /*-------------------------------------------------------------------------
  *
- * head_start.c
+ * admission.c
  *		Keeps the quick DDL transactions of one node and database from overlapping.
  *
  * Transactions that overlap fail whenever there is a doubt, as when one uses a name that the other defines.  Quick
