@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * confirm.c
- *		Asking before something that cannot be undone.
+ *		Asks the user to confirm an action that cannot be undone.
  *
- *-------------------------------------------------------------------------
  */
 #include "confirm.h"
 

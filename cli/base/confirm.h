@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * confirm.h
- *		Asking before something that cannot be undone.
+ *		Asks the user to confirm an action that cannot be undone.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef CONFIRM_H
 #define CONFIRM_H
@@ -11,8 +10,9 @@
 #include "command.h"
 
 /*
- * With --yes nothing is asked.  Else question is answered by typing "yes"; without a
- * terminal, or with another answer, an error was printed, and nothing may be done.
+ * Prints the question and returns MTM_EXIT_OK if the user types "yes".  With --yes, returns that without
+ * asking.  After any other answer, or if there is no terminal, prints an error and returns
+ * MTM_EXIT_REFUSED.
  */
 extern enum mtm_exit confirm(const struct invocation *inv, const char *question);
 

@@ -1,12 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * watch.c
- *		A command's output again and again, in place on a terminal.
+ *		Runs a command periodically, and redraws its output in place on a terminal.
  *
- * Each picture is made whole before it is drawn, so that nothing flickers while a
- * server does not answer.
+ * The output of each run is collected in memory before it is drawn, so that the screen does not flicker
+ * while we wait for a slow server.
  *
- *-------------------------------------------------------------------------
  */
 #include "watch.h"
 
@@ -21,12 +20,12 @@
 #include "table.h"
 #include "text.h"
 
-/* control sequences that every terminal of today knows */
+/* ANSI escape sequences: move the cursor home, erase to the end of the line, erase to the end of the screen */
 #define HOME			"\033[H"
 #define REST_OF_LINE	"\033[K"
 #define REST_OF_SCREEN	"\033[J"
 
-/* As many rows as a line takes on a terminal of that width */
+/* Returns the number of screen rows that a line of UTF-8 text occupies on a terminal of the given width */
 static int
 rows_of(const char *line, size_t len, int width)
 {
@@ -37,7 +36,7 @@ rows_of(const char *line, size_t len, int width)
 	return characters == 0 ? 1 : (characters + width - 1) / width;
 }
 
-/* What does not fit is left out at the end: the beginning says most */
+/* Redraws the screen.  If the text is too long, its end is cut off, because the summary comes first. */
 static void
 draw(const char *picture)
 {
@@ -100,7 +99,7 @@ watch(const struct invocation *inv, enum mtm_exit (*look) (const struct invocati
 		now = look(inv, out);
 		message_set_output(NULL);
 		fclose(out);
-		/* an answer that the signal broke off says nothing of the cluster */
+		/* Discard an interrupted run, whose errors were caused by the signal and not by the cluster. */
 		if (!process_interrupted)
 		{
 			rc = now;

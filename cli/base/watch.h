@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * watch.h
- *		A command's output again and again, in place on a terminal.
+ *		Runs a command periodically, and redraws its output in place on a terminal.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef WATCH_H
 #define WATCH_H
@@ -13,8 +12,9 @@
 #include "command.h"
 
 /*
- * Calls look() every so many seconds until SIGINT or SIGTERM, or until nobody reads
- * any more.  Returns what it returned last.
+ * Calls look() at the given interval, and displays what it writes to "out".  Stops at SIGINT or SIGTERM,
+ * at a usage error, or when stdout can no longer be written.  Returns the result of the last
+ * uninterrupted call.
  */
 extern enum mtm_exit watch(const struct invocation *inv, enum mtm_exit (*look) (const struct invocation *inv, FILE *out),
 						   int seconds);
