@@ -1,9 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * cluster_create.c
- *		mtm cluster create: running servers become one cluster.
+ *		mtm cluster create: forms a cluster from running servers.
  *
- *-------------------------------------------------------------------------
+ * This file parses the command line and runs the steps that cluster_create.h lists.
+ *
  */
 #include "cluster_create.h"
 
@@ -27,8 +28,8 @@
 #include "standardize.h"
 
 #define DEFAULT_TIMEOUT_S	300
-#define BEGIN_MS			5000	/* for a server to begin a statement */
-#define CANCEL_MS			30000	/* mtm.init_cluster() undoes what it did */
+#define BEGIN_MS			5000	/* time for the server to start executing a statement */
+#define CANCEL_MS			30000	/* time for a canceled mtm.init_cluster() to undo its changes */
 #define COMPARE_MS			60000
 #define DEFAULT_ROLE		"mtmuser"
 
@@ -42,7 +43,10 @@ refuse_password_argument(void)
 	return MTM_EXIT_USAGE;
 }
 
-/* The string as keywords, but for the database, which has its own way */
+/*
+ * Validates a server's connection string and stores it in m->given.  The password is kept separately,
+ * and so is a node's database name, which must be the same on all nodes.
+ */
 static enum mtm_exit
 take_conninfo(struct creation *c, struct member *m, const char *conninfo)
 {
@@ -155,7 +159,7 @@ take_line(const struct invocation *inv, struct creation *c)
 	return take_conninfo(c, &c->member[c->n++], referee);
 }
 
-/* ---- what was found ---- */
+/* ---- reporting the results of the preflight checks ---- */
 
 static const char *
 names_to_restart(const struct creation *c)
@@ -235,9 +239,12 @@ has_consent(const struct invocation *inv)
 	return false;
 }
 
-/* ---- the cluster ---- */
+/* ---- creating the cluster ---- */
 
-/* Until the server has answered; false: it is late, or somebody interrupted us */
+/*
+ * Waits for the result of the current query.  Returns false at the deadline, or on a signal if
+ * heed_interrupts.
+ */
 static bool
 wait_for_answer(PGconn *conn, int64_t deadline, bool heed_interrupts)
 {
@@ -251,8 +258,11 @@ wait_for_answer(PGconn *conn, int64_t deadline, bool heed_interrupts)
 }
 
 /*
- * A server drops a cancel that comes before it has read the whole statement, and a second
- * one would end its undoing.  So wait until it waits for something else than for us.
+ * Waits until it is safe to cancel the statement that was sent on m->db.
+ *
+ * The server ignores a cancel request that arrives before it has read the whole statement.  We cannot
+ * simply repeat the request, because a second one would interrupt the statement's cleanup.  So we wait
+ * until pg_stat_activity shows that the backend is waiting for something other than its client.
  */
 static void
 wait_until_it_runs(const struct member *m)
@@ -270,7 +280,10 @@ wait_until_it_runs(const struct member *m)
 	}
 }
 
-/* What fails is undone by the server; so it is when we are interrupted */
+/*
+ * Runs a statement on the first server, and cancels it after a timeout or a signal.  The server undoes
+ * the statement's changes if it fails or is canceled.
+ */
 static enum mtm_exit
 run_on_first(const struct creation *c, const char *sql, int nparams, const char *const *params)
 {
@@ -295,7 +308,7 @@ run_on_first(const struct creation *c, const char *sql, int nparams, const char 
 	result = ended ? PQgetResult(conn) : NULL;
 	status = PQresultStatus(result);
 	if (status == PGRES_COMMAND_OK || status == PGRES_TUPLES_OK)
-		;						/* also when the cancel came too late */
+		;						/* success, even if we tried to cancel the statement */
 	else if (in_time)
 		rc = fail(MTM_EXIT_REFUSED, "could not create the cluster: %s", result_error(result, conn));
 	else
@@ -328,12 +341,18 @@ make_cluster(const struct creation *c, const char *password)
 	}
 	params[1] = text_format("{%s}", others);
 
-	/* mtm.init_cluster() would create it as the nodes' role, which can have other default privileges */
+	/*
+	 * Create the extension ourselves.  mtm.init_cluster() would do it as the nodes' role, which can have
+	 * different default privileges.
+	 */
 	for (int i = c->joined ? 0 : c->nodes - 1; i >= 0 && rc == MTM_EXIT_OK; i--)
 	{
 		struct server node = {c->member[i].db, c->member[i].s.who};
 
-		/* IF NOT EXISTS would still fire event triggers, and the sequences of a restored server are not right yet */
+		/*
+		 * Check first, because IF NOT EXISTS would still fire event triggers.  They must not run on a
+		 * restored server, whose sequences have not been advanced yet.
+		 */
 		if ((rc = server_prepare(&node)) == MTM_EXIT_OK && server_value(&node, "SELECT 1 FROM pg_extension WHERE extname = 'multimaster'") == NULL)
 			rc = server_execute(&node, "CREATE EXTENSION IF NOT EXISTS multimaster");
 	}
@@ -354,7 +373,10 @@ make_cluster(const struct creation *c, const char *password)
 	return rc;
 }
 
-/* For "mtm status" and the status page.  Releases before 1.6 do not have the setting. */
+/*
+ * Stores the servers' names in multimaster.node_names, for "mtm status" and the status page.  Releases
+ * before 1.6 do not have the setting.
+ */
 static enum mtm_exit
 record_names(const struct creation *c)
 {
@@ -378,7 +400,7 @@ record_names(const struct creation *c)
 	return rc;
 }
 
-/* The level of a cluster that existed before this run is only checked */
+/* Sets the requested consistency level.  If the cluster existed before this run, its level is only checked. */
 static enum mtm_exit
 set_consistency(const struct creation *c)
 {
@@ -388,7 +410,7 @@ set_consistency(const struct creation *c)
 
 	if (wanted == NULL)
 		return MTM_EXIT_OK;
-	/* releases before 1.6 have no levels */
+	/* This returns NULL before release 1.6, which introduced consistency levels. */
 	level = connection_value(first.conn, "SELECT mtm.consistency()", 0, COMPARE_MS);
 	if (level != NULL && strcmp(level, "strict") == 0 && strcmp(wanted, "strict-leased") == 0)
 		level = connection_value(first.conn, "SELECT CASE WHEN pg_catalog.current_setting('multimaster.read_lease', true) <> '0'"
@@ -406,7 +428,7 @@ set_consistency(const struct creation *c)
 	return MTM_EXIT_CONFIG;
 }
 
-/* Our own sessions in "postgres" would be in the way of adding that database */
+/* Closes our sessions in the database "postgres", which would block adding it to the cluster */
 static void
 leave_other_databases(struct creation *c)
 {
@@ -433,7 +455,7 @@ make_standard(const struct invocation *inv, const struct creation *c)
 	return standardize(inv, &(struct server) {c->member[0].db, c->member[0].s.who}, c->timeout_s * 1000);
 }
 
-/* An earlier run may have stopped before it had added all databases */
+/* Handles a cluster that already exists.  An earlier run may have stopped before it had added all databases. */
 static enum mtm_exit
 complete_existing(const struct invocation *inv, struct creation *c)
 {
@@ -473,7 +495,10 @@ apply_choices(const struct invocation *inv, struct creation *c)
 	leave_other_databases(c);
 	rc = inherit_databases(c);
 
-	/* We have only added a referee, and left the nodes' settings alone. */
+	/*
+	 * If the nodes already formed a cluster, we have only added a referee and not yet changed their
+	 * settings.
+	 */
 	if (rc == MTM_EXIT_OK && c->joined && c->choices.standard)
 		return make_standard(inv, c);
 	if (rc == MTM_EXIT_OK)
@@ -481,7 +506,10 @@ apply_choices(const struct invocation *inv, struct creation *c)
 	return rc == MTM_EXIT_OK && c->choices.all_databases ? replicate_all(c) : rc;
 }
 
-/* The nodes would save their access rules in a second or two, but a playbook may replace pg_hba.conf at once. */
+/*
+ * Makes each node save its access rules now.  It would do so by itself within a second or two, but a
+ * provisioning script may replace pg_hba.conf as soon as we exit.
+ */
 static void
 save_access_rules(const struct creation *c)
 {
@@ -512,14 +540,17 @@ tell_success(const struct creation *c)
 		progress("next: use \"mtm node add\" to add a second node");
 }
 
-/* Passwords and comments that existed on several servers can still differ; only the administrator knows which is right */
+/*
+ * Compares the new nodes and warns about differences.  Passwords and comments of objects that existed on
+ * several servers can still differ, and only the administrator knows which value is right.
+ */
 static void
 report_differences(const struct creation *c)
 {
 	PGconn	   *conn = c->member[0].db;
 	PGresult   *result;
 
-	/* servers before release 1.6 cannot compare */
+	/* Releases before 1.6 have no function for comparing the nodes. */
 	if (connection_value(conn, "SELECT 1 WHERE to_regproc('mtm.verify_objects') IS NULL", 0, COMPARE_MS) != NULL)
 		return;
 	result = connection_query(conn, "SELECT kind, verdict, object, detail, differences FROM mtm.verify_objects(20)"
@@ -612,7 +643,10 @@ cluster_create(const struct invocation *inv, struct creation *c)
 {
 	enum mtm_exit rc = take_line(inv, c);
 
-	/* It has been expanded, and the server's user might not be able to read its file. */
+	/*
+	 * The service has been expanded into the connection strings.  We may connect as the server's OS
+	 * user, which might be unable to read the service file.
+	 */
 	unsetenv("PGSERVICE");
 	if (rc == MTM_EXIT_OK)
 		rc = create(inv, c);

@@ -1,13 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * cluster_create_prepare.c
- *		Makes of servers what preflight.c asked for, through SQL.
+ *		Makes the changes that preflight.c has planned on each server, using only SQL.
  *
- * Each change is one that may be made twice, so whoever was interrupted gives the
- * command again.  The nodes' password is made here, and no person has to know it: the servers
- * get one verifier, the same everywhere, and the nodes' connection strings the password.
+ * Every change is idempotent, so an interrupted command can simply be run again.  By default the
+ * password of the nodes' role is generated here, and the administrator never needs to know it.  All
+ * servers store the same SCRAM verifier, and the password itself goes into the nodes' connection
+ * strings.
  *
- *-------------------------------------------------------------------------
  */
 #include "cluster_create.h"
 
@@ -27,7 +27,11 @@ find_password(const struct creation *c)
 
 	if (c->given_password != NULL)
 		return c->given_password;
-	/* somebody knows it, and will want to use it again */
+
+	/*
+	 * If the administrator logged in as the nodes' role, keep the password, which they will want to use
+	 * again.
+	 */
 	if (is_nodes_role(c, &c->member[0]) && c->member[0].password != NULL)
 		return c->member[0].password;
 	text = make_password();
@@ -58,7 +62,10 @@ change_settings(struct member *m)
 	return rc;
 }
 
-/* Where we came in as that role, we have to come in again */
+/*
+ * Creates or alters the nodes' role.  If we are logged in as that role, our later connections need the
+ * new password.
+ */
 static enum mtm_exit
 set_role(const struct creation *c, struct member *m, const char *password, const char *verifier)
 {
@@ -89,7 +96,10 @@ make_database(const struct creation *c, struct member *m)
 	}
 	else if (m != c->model && (rc = copy_database(c->model, m)) != MTM_EXIT_OK)
 	{
-		/* the next run would take it for the administrator's, and leave it as it is */
+		/*
+		 * Drop the incomplete database.  The next run would assume that the administrator created it,
+		 * and not fix it.
+		 */
 		PQfinish(m->db);
 		m->db = NULL;
 		(void) run_statements(&m->s, text_format("DROP DATABASE %s", server_name(&m->s, c->database)));
@@ -116,7 +126,10 @@ mend_server(const struct creation *c, struct member *m, const char *password, co
 	return rc;
 }
 
-/* Extensions of databases that existed before, and passwords of roles that did */
+/*
+ * Copies what differs between objects that already existed: the database's extensions and the roles'
+ * passwords
+ */
 static enum mtm_exit
 copy_shared(const struct creation *c, const struct member *from, const struct member *to)
 {
@@ -129,7 +142,10 @@ copy_shared(const struct creation *c, const struct member *from, const struct me
 	return run_statements(&to->s, other_passwords(c, from, to, true));
 }
 
-/* The first server receives first, so the others then get everything from it */
+/*
+ * Calls copy() for each ordered pair of nodes.  The first server is the first target, so it has
+ * everything by the time it is the source for the others.
+ */
 static enum mtm_exit
 between_nodes(const struct creation *c,
 			  enum mtm_exit (*copy) (const struct creation *, const struct member *, const struct member *))

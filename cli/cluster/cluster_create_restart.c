@@ -3,11 +3,11 @@
  * cluster_create_restart.c
  *		Restarts servers so that they load the library.
  *
- * One on this machine is restarted by what started it: Debian's pg_ctlcluster, which goes
- * through systemd where that runs, or pg_ctl.  One that does not come back with its
- * new settings gets the old ones again.  Elsewhere a person does it, and this waits.
+ * A server on this machine is restarted with the tool that started it: either Debian's pg_ctlcluster,
+ * which uses systemd if that is running, or pg_ctl.  If the server fails to start with the new settings,
+ * we restore the old ones.  Any other server must be restarted by the administrator, and we wait for
+ * that.
  *
- *-------------------------------------------------------------------------
  */
 #include "cluster_create.h"
 
@@ -30,10 +30,13 @@
 #define DEBIAN_CONFIG	"/etc/postgresql/"
 #define POLL_MS			500
 #define MANY_LINES		100
-#define MAX_WORDS		80		/* of a command line */
+#define MAX_WORDS		80		/* maximum length of argv in run_program() */
 #define IDENTITY_SQL	"SELECT system_identifier || '/' || extract(epoch FROM pg_postmaster_start_time()) FROM pg_control_system()"
 
-/* Version and name as Debian's tools have them; false: not made by them */
+/*
+ * Extracts Debian's version and cluster name from the path of the configuration file.  Returns false if
+ * the server is not managed by postgresql-common.
+ */
 static bool
 debian_cluster(const struct member *m, const char **version, const char **name)
 {
@@ -61,7 +64,10 @@ restart_command(const struct member *m)
 		text_format("pg_ctl restart -D %s", text_shell_word(m->data_directory));
 }
 
-/* Does it belong to a service other than the one that runs us, such as sshd? */
+/*
+ * Does the process's cgroup suggest that systemd manages it?  A service that we are in ourselves, such
+ * as sshd, does not count unless its name contains "postgres".
+ */
 static bool
 is_service(pid_t pid)
 {
@@ -71,7 +77,10 @@ is_service(pid_t pid)
 		(strstr(text_format("%s\n", group), ".service\n") != NULL && strcmp(group, file_tail("/proc/self/cgroup", MANY_LINES)) != 0);
 }
 
-/* A pipe or socket cannot be reopened for the new server, unless it is the logging collector's */
+/*
+ * Can a restarted server keep logging to the same place?  If its stderr is a pipe or socket, we cannot
+ * reopen that, which is harmless only if it uses the logging collector.
+ */
 static bool
 can_continue_log(const struct member *m, pid_t pid)
 {
@@ -94,8 +103,8 @@ can_restart(const struct member *m)
 		return false;
 
 	/*
-	 * A supervisor would take the restart for a crash.  pg_ctl gives a server its own
-	 * session, which a supervisor's child normally lacks.
+	 * Do not restart a server that runs under a supervisor, which would take that for a crash.  pg_ctl
+	 * makes the postmaster a session leader, whereas a supervisor's child normally is not one.
 	 */
 	pid = read_pid_file(m->data_directory);
 	server_inspect(m->data_directory, &state);
@@ -110,15 +119,15 @@ can_restart(const struct member *m)
 struct restart
 {
 	struct member *m;
-	const char *verb;			/* for pg_ctlcluster: restart, start */
+	const char *verb;			/* action for pg_ctlcluster: "restart" or "start" */
 	const char *pg_ctl;
 	const char *log;
-	const char *output;			/* what the program says */
+	const char *output;			/* file that receives the program's output */
 };
 
 /*
- * Without the settings of our own login: the server would keep them, and log in elsewhere
- * with our password.
+ * Runs a program and returns its exit code.  PostgreSQL's environment variables are removed, because the
+ * server would inherit them and use our password for its own connections to other servers.
  */
 static int
 run_program(const char *const *program, const char *output)
@@ -136,7 +145,7 @@ run_program(const char *const *program, const char *output)
 	}
 	while (*program != NULL && n < MAX_WORDS - 1)
 		argv[n++] = *program++;
-	/* a session of its own: an interrupt at the terminal would leave the server stopped */
+	/* Use a separate process session.  Otherwise Ctrl-C at the terminal would leave the server stopped. */
 	pid = process_start_daemon(argv, "/", output);
 	return pid < 0 ? MTM_EXIT_INTERNAL : process_wait(pid);
 }
@@ -201,7 +210,7 @@ run(struct restart *r, uid_t owner)
 	return run_program(argv, r->output);
 }
 
-/* Where the server writes its messages, unless that is its own affair */
+/* Returns the target of the link /proc/PID/what, or "/dev/null" if that is not a path (a pipe, for example) */
 static const char *
 link_of(pid_t pid, const char *what)
 {
@@ -231,7 +240,7 @@ restart_here(struct member *m)
 
 	if (fd < 0 || stat(m->data_directory, &st) != 0)
 		return fail(MTM_EXIT_INTERNAL, "could not create a file in /tmp, or find %s", m->data_directory);
-	/* who runs the program opens it: in /tmp only its owner may */
+	/* pg_ctl runs as the server's user, which can open a file in /tmp only if it owns the file. */
 	if (!debian_cluster(m, &version, &name) && fchown(fd, st.st_uid, (gid_t) -1) != 0)
 		return fail(MTM_EXIT_INTERNAL, "could not change the owner of %s to the server's user", output);
 	close(fd);
@@ -256,7 +265,7 @@ restart_here(struct member *m)
 	return rc;
 }
 
-/* Until it was restarted and lets us in */
+/* Waits until the server has a new start time and accepts our connection */
 static enum mtm_exit
 wait_for_restart(struct creation *c, struct member *m, int64_t deadline)
 {
@@ -290,7 +299,7 @@ begin_restart(const struct creation *c, struct member *m)
 	pid = fork();
 	if (pid != 0)
 		return pid;
-	/* what it has to write when it stops is then little */
+	/* A checkpoint now shortens the shutdown checkpoint, and therefore the downtime. */
 	PQclear(connection_query(m->s.conn, "CHECKPOINT", 0, NULL, c->timeout_s * 1000));
 	_exit(restart_here(m));
 }
@@ -308,7 +317,11 @@ restart_members(struct creation *c)
 					 c->member[i].name, restart_command(&c->member[i]));
 	if (process_interrupted)
 		return fail(MTM_EXIT_TIMEOUT, "interrupted before any server was restarted");
-	/* at the same time: they have no clients in common yet */
+
+	/*
+	 * Restart the servers in parallel.  They are not a cluster yet, so none could take over another's
+	 * clients.
+	 */
 	for (int i = 0; i < c->n; i++)
 		if (c->member[i].restart && can_restart(&c->member[i]))
 			children[i] = begin_restart(c, &c->member[i]);

@@ -1,11 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * force_quorum.c
- *		mtm cluster force-quorum: the survivors go on without a majority.
+ *		mtm cluster force-quorum: lets the surviving nodes continue without a majority.
  *
- * The server looks, decides and does it (mtm.force_quorum()).  Here stands what it may cost.
+ * The checks and the actual work are done on the server, by mtm.force_quorum().  This file shows the
+ * state of the members, explains what may be lost, and asks for confirmation.
  *
- *-------------------------------------------------------------------------
  */
 #include <stdio.h>
 #include <string.h>
@@ -21,7 +21,7 @@
 
 #define UNDEFINED_FUNCTION	"42883"
 #define LOOK_TIMEOUT_MS	(5 * 60 * 1000)
-#define DO_TIMEOUT_MS	(24 * 3600 * 1000)	/* the server gives up when nothing moves */
+#define DO_TIMEOUT_MS	(24 * 3600 * 1000)	/* the server has its own timeouts */
 
 static void
 pass_on(void *arg, const PGresult *result)
@@ -36,7 +36,10 @@ pass_on(void *arg, const PGresult *result)
 		hint("%s", advice);
 }
 
-/* Prints who is there; *lost: the others, as words; *unclear: one of them that may live, or "" */
+/*
+ * Probes the members and prints the results.  Sets *lost to a comma-separated list of the IDs that would
+ * be removed, and *unclear to the ID of one of them that might still be running, or to "".
+ */
 static enum mtm_exit
 print_members(PGconn *conn, const char **lost, const char **unclear)
 {

@@ -1,12 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * preflight.c
- *		What of each server matters before they are a cluster: as it is, as it must be,
- *		and what is to be done.  Changes nothing.
+ *		Checks whether servers can form a cluster, without changing them.
  *
- * mtm.init_cluster() looks at most of it again: it has the last word.
+ * Each check adds a row to a table, with the current value, the required value and the action needed.
+ * mtm.init_cluster() repeats most of the checks, and its verdict is the one that counts.
  *
- *-------------------------------------------------------------------------
  */
 #include "cluster_create.h"
 
@@ -24,13 +23,13 @@
 #define OLDEST_VERSION_NUM	150000
 #define ANSWER_MS			30000
 #define POLL_MS				100
-#define MORE_WORKERS		8	/* than a server has without multimaster */
+#define MORE_WORKERS		8	/* worker processes that loading multimaster adds */
 #define MIN_WORKERS			32	/* leaves room for all apply workers */
 
 enum verdict
 {
 	FINE,
-	MEND,						/* the command does it, if told to */
+	MEND,						/* the command fixes it after confirmation */
 	BY_HAND
 };
 
@@ -50,7 +49,7 @@ note(struct creation *c, const struct member *m, const char *what, const char *c
 	c->by_hand += verdict == BY_HAND;
 }
 
-/* ---- facts ---- */
+/* ---- reading query results ---- */
 
 static const char *
 column(const PGresult *result, const char *name)
@@ -68,7 +67,7 @@ is_true(const PGresult *result, const char *name)
 	return value != NULL && value[0] == 't';
 }
 
-/* One row, or NULL: an error was printed */
+/* Runs a query that must return one row.  Otherwise prints an error and returns NULL. */
 static PGresult *
 ask(const struct member *m, PGconn *conn, const char *sql)
 {
@@ -87,7 +86,7 @@ struct setting
 {
 	const char *name;
 	const char *running;
-	const char *configured;		/* in the files; from the next restart on */
+	const char *configured;		/* value in the configuration files, used after a restart */
 };
 
 static void
@@ -100,7 +99,7 @@ read_setting(const struct member *m, const char *name, struct setting *s)
 	s->configured = server_value(&m->s, text_format("SELECT setting FROM pg_file_settings WHERE name = %s"
 													" ORDER BY seqno DESC LIMIT 1", literal));
 	if (s->running == NULL)
-		s->running = "";		/* an error was printed */
+		s->running = "";		/* unknown setting, or an error that was already printed */
 	if (s->configured == NULL)
 		s->configured = s->running;
 }
@@ -121,7 +120,10 @@ judge_setting(struct creation *c, struct member *m, const struct setting *s, boo
 	}
 }
 
-/* The names in a list such as shared_preload_libraries, one after the other */
+/*
+ * Reads the next name from a list such as shared_preload_libraries, and advances *list.  Returns false
+ * at the end.
+ */
 static bool
 next_name(const char **list, const char **name)
 {
@@ -192,7 +194,7 @@ listens_here(const char *list)
 	return false;
 }
 
-/* It is reached through TCP by the others; where we came in that way, it is proven */
+/* Checks listen_addresses, since the other nodes connect over TCP.  If we did so too, that is proof enough. */
 static void
 judge_listening(struct creation *c, struct member *m)
 {
@@ -218,7 +220,10 @@ judge_safety(struct creation *c, struct member *m, const char *name)
 		m->changes[m->nchanges++] = (struct setting_change) {name, "on"};
 }
 
-/* The mark must be set before the restart, because the default of multimaster.failover_slots depends on it */
+/*
+ * Plans the settings of a standard cluster.  STANDARD_SETTING must be set before the restart, because
+ * the default of multimaster.failover_slots depends on it.
+ */
 static void
 judge_standard(struct creation *c, struct member *m, bool loaded)
 {
@@ -278,11 +283,18 @@ judge_settings(struct creation *c, struct member *m)
 
 #define USABLE_METHODS "('scram-sha-256', 'md5', 'password', 'trust')"
 
-/* Those of the members' addresses that the first line which fits does not let in with a password */
+/*
+ * Returns a list of the members' addresses from which the nodes' role cannot log in to m, or NULL if
+ * there are none.  An address is rejected if no pg_hba.conf entry matches, or if the first match does
+ * not use one of USABLE_METHODS.
+ */
 static const char *
 locked_out(const struct creation *c, const struct member *m)
 {
-	/* if all databases must be open, a line for some of them can only be an obstacle */
+	/*
+	 * If the nodes need all databases, an entry for specific databases cannot suffice, but it can still
+	 * reject a connection.  So such an entry counts as a match only if its method is unusable.
+	 */
 	const char *fits = (c->choices.all_databases || c->inherited != NULL) && !m->referee ? "database <> '{replication}' AND auth_method NOT IN " USABLE_METHODS :
 		text_format("%s = ANY (database)", server_literal(&m->s, server_database(c, m)));
 	const char *list = "";
@@ -295,7 +307,7 @@ locked_out(const struct creation *c, const struct member *m)
 		for (int a = 0; a < n; a++)
 			list = text_format("%s%s('%s')", list, list[0] ? ", " : "", sources[a]);
 	}
-	/* by its first address */
+	/* The network of --nodes-from is represented by its first address. */
 	if (c->nodes_from != NULL)
 		list = text_format("%s%s('%.*s')", list, list[0] ? ", " : "", (int) strcspn(c->nodes_from, "/"), c->nodes_from);
 	if (list[0] == '\0')
@@ -323,7 +335,7 @@ judge_login(struct creation *c, struct member *m)
 	const char *out = locked_out(c, m);
 
 	m->hba = out != NULL;
-	/* a node's login is what the others use */
+	/* Leave the role alone on a server that is already a node, because the other nodes use its password. */
 	if (m->referee || (!c->joined && !c->keeps_role))
 		note(c, m, text_format("role %s", c->role), role ? role : "none", "superuser, login, the same password everywhere",
 			 MEND, text_format("%s ROLE, %s password", role ? "ALTER" : "CREATE", c->given_password ? "the given" :
@@ -414,7 +426,7 @@ judge_other_databases(struct creation *c, struct member *m)
 	PQclear(names);
 }
 
-/* ---- what all must have alike ---- */
+/* ---- properties that must match on all nodes ---- */
 
 static void
 read_profile(struct creation *c, struct member *m)
@@ -427,13 +439,20 @@ read_profile(struct creation *c, struct member *m)
 		note(c, m, "roles and database properties", "cannot be read", "the same on all nodes", BY_HAND, "see the error above");
 }
 
-/* The command itself supplies what one server lacks, and defines the nodes' role ($6) */
+/*
+ * Conditions on the differences between two profiles.  IS_COPIED matches objects that one server lacks
+ * and that this command copies to it.  SELECTED matches the classes in $5, but not the definition of the
+ * nodes' role ($6), which this command overwrites.
+ */
 #define IS_COPIED \
 	"(class = 'membership' AND (a IS NULL OR b IS NULL) OR class IN ('role', 'extension') AND NOT on_both)"
 #define SELECTED \
 	"class = ANY ($5::text[]) AND NOT (object = format('role %I', $6::text) AND property IN ('', 'definition'))"
 
-/* Describes what m lacks and will be given, or else how it contradicts the other server; NULL if nothing */
+/*
+ * Compares the given classes of properties on two servers.  If "copied", describes what m lacks and will
+ * be given; otherwise describes the differences that we cannot fix.  Returns NULL if there are none.
+ */
 static const char *
 differences(struct creation *c, const struct member *m, const struct member *other, const char *classes, bool copied)
 {
@@ -461,7 +480,10 @@ judge_locale(struct creation *c, struct member *m, const struct member *model)
 	note(c, m, "encoding and locale", found ? found : m->db_exists ? m->locale : "none yet", model->locale, found ? BY_HAND : FINE,
 		 text_format("DROP DATABASE, if it may go: it is made anew like that of %s", model->name));
 
-	/* another database with the same locale tells as much about the machine */
+	/*
+	 * Compare collations only if the locales match.  Any database with that locale will do, since the
+	 * result depends on the machine's libraries.
+	 */
 	if (differences(c, m, model, "{locale}", false) == NULL && (found = differences(c, m, model, "{collation}", false)) != NULL)
 		note(c, m, "collations", found, "the same on all nodes", BY_HAND, "install the same versions of the C library and ICU");
 	if (m->version_num / 10000 == model->version_num / 10000 && (found = differences(c, m, model, "{platform}", false)) != NULL)
@@ -483,7 +505,7 @@ judge_shared(struct creation *c, struct member *m)
 
 		if (found != NULL && strstr(missing, found) == NULL)
 			missing = text_format("%s%s%s", missing, missing[0] ? "; " : "", found);
-		/* only the administrator knows which server is right */
+		/* Report a conflict once for each pair.  Only the administrator knows which server is right. */
 		if (other < m && contradiction == NULL)
 			contradiction = differences(c, m, other, classes, false);
 		if (other < m && database == NULL && both_exist)
@@ -506,9 +528,9 @@ judge_shared(struct creation *c, struct member *m)
 	}
 }
 
-/* ---- all of it ---- */
+/* ---- checking each server ---- */
 
-/* A server that does not tell about itself has no identity then */
+/* Reads and checks the basic facts about a server.  If they cannot be read, m->identity remains NULL. */
 static void
 look(struct creation *c, struct member *m)
 {
@@ -553,7 +575,7 @@ look(struct creation *c, struct member *m)
 		note(c, m, "package", "not installed", package, BY_HAND, "install multimaster on that machine");
 		return;
 	}
-	/* finds out what is missing on the machine before a restart does */
+	/* Load the library now, so that a missing dependency is found before it can make the restart fail. */
 	result = connection_query(m->s.conn, text_format("LOAD '%s'", package), 0, NULL, ANSWER_MS);
 	if (PQresultStatus(result) == PGRES_COMMAND_OK)
 		note(c, m, "package", "installed", package, FINE, NULL);
@@ -565,7 +587,7 @@ look(struct creation *c, struct member *m)
 static void
 read_locale(struct creation *c, struct member *m)
 {
-	/* newer versions have other names for the locale of ICU */
+	/* The column daticulocale was renamed to datlocale in PostgreSQL 17. */
 	PGresult   *result = ask(m, m->s.conn, text_format(
 		"SELECT concat_ws(', ', e, datcollate, nullif(datctype, datcollate), l) AS locale,"
 		" format(' TEMPLATE template0 ENCODING %%L LC_COLLATE %%L LC_CTYPE %%L', e, datcollate, datctype) ||"
@@ -589,7 +611,7 @@ read_cluster(struct member *m)
 
 	if (m->db == NULL || connection_value(m->db, text_format("SELECT to_regproc('%s.status')", schema), 0, ANSWER_MS) == NULL)
 		return;
-	/* an error where the library is not loaded */
+	/* This fails if the library is not loaded, in which case we treat the server as not being in a cluster. */
 	result = connection_query(m->db, text_format("SELECT cluster_id, %s::text AS id FROM %s.status()",
 												 m->referee ? "node_id" : "my_node_id", schema), 0, NULL, ANSWER_MS);
 	if (PQresultStatus(result) == PGRES_TUPLES_OK && PQntuples(result) == 1)
@@ -600,7 +622,7 @@ read_cluster(struct member *m)
 	PQclear(result);
 }
 
-/* Sets joined and exists */
+/* Sets c->joined and c->exists, and reports servers that already belong to some other cluster */
 static void
 judge_clusters(struct creation *c)
 {
@@ -640,7 +662,7 @@ judge_identity(struct creation *c, const struct member *m)
 				 "give one connection string for each server");
 }
 
-/* On one machine they may use its own address; else each needs one that the others reach */
+/* A loopback address is acceptable only if all servers have one.  "spread" says that at least one does not. */
 static void
 judge_address(struct creation *c, const struct member *m, bool spread)
 {
@@ -650,7 +672,7 @@ judge_address(struct creation *c, const struct member *m, bool spread)
 		 text_format("specify in %s=... a host that the other machines can reach", m->name));
 }
 
-/* The rows came as things were found out */
+/* Sorts the table by server.  The rows were added in the order of the checks. */
 static void
 group_by_server(struct creation *c)
 {
@@ -670,9 +692,11 @@ group_by_server(struct creation *c)
 }
 
 /*
- * A server completes the statement of a command that was killed.  What we read before its end could be
- * out of date by the time we act on it.  Connects again after waiting, because the statement may have
- * created the database or terminated its sessions.
+ * Connects to a server, and waits for any statement that an earlier run of this command left running.
+ *
+ * A server finishes such a statement even though its client was killed, so anything we read in the
+ * meantime could be out of date when we act on it.  We reconnect after waiting, because the statement
+ * may have created the database or terminated its sessions.
  */
 static bool
 connect_after_earlier_run(struct creation *c, struct member *m, const char **error)

@@ -1,12 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * preflight_connect.c
- *		Logging in on the servers that are to become a cluster, and what each is.
+ *		Connects to the servers that will form a cluster, and works out how they reach each other.
  *
- * Given by root, the command logs in through a Unix socket as the server's user, as
- * "sudo -u postgres psql" does: that is how Debian's new servers let a superuser in.
+ * When run as root, the command makes Unix socket connections as the server's OS user, like "sudo -u
+ * postgres psql".  On a new Debian server, that is the only way to log in as a superuser.
  *
- *-------------------------------------------------------------------------
  */
 #include "cluster_create.h"
 
@@ -42,7 +41,7 @@ is_socket(const struct member *m)
 		(host == NULL || host[0] == '/' || host[0] == '@' || host[0] == '\0');
 }
 
-/* libpq tells the server who we are, and the server asks the kernel */
+/* Connects with the effective UID of the server's OS user, which peer authentication then sees */
 static PGconn *
 open_as_server_user(const struct member *m, const char *conninfo, const char **error)
 {
@@ -55,7 +54,7 @@ open_as_server_user(const struct member *m, const char *conninfo, const char **e
 		conninfo = text_format("%s user=" ROOTS_USER, conninfo);
 	conn = connection_open(conninfo, CONNECT_MS, error);
 	if (seteuid(0) != 0)
-		abort();				/* nobody else can go on */
+		abort();				/* we cannot continue under the wrong UID */
 	return conn;
 }
 
@@ -82,7 +81,10 @@ member_connect(const struct creation *c, struct member *m, const char **error)
 {
 	const char *database = server_database(c, m);
 
-	/* the cluster's may not be there yet, and the other one may be closed to us */
+	/*
+	 * Try "postgres" first, because the cluster's database may not exist yet.  Fall back to the latter
+	 * in case we are not allowed to connect to "postgres".
+	 */
 	m->s.conn = member_open_database(m, "postgres", error);
 	if (m->s.conn == NULL && !connection_wanted_password())
 		m->s.conn = member_open_database(m, database, error);
@@ -117,7 +119,7 @@ is_nodes_role(const struct creation *c, const struct member *m)
 	return m->s.conn != NULL && strcmp(PQuser(m->s.conn), c->role) == 0;
 }
 
-/* ---- how the others reach it ---- */
+/* ---- how the other members reach a server ---- */
 
 static bool
 is_loopback(const char *host)
@@ -155,7 +157,10 @@ member_locate(struct member *m)
 	freeaddrinfo(list);
 }
 
-/* The environment counts if the administrator's own connection required TLS */
+/*
+ * Returns an option of the administrator's connection string.  If it is not given there and that
+ * connection requires TLS, the environment variable supplies the value.
+ */
 static const char *
 option_in_effect(const struct member *m, const char *keyword, const char *variable)
 {
@@ -164,7 +169,10 @@ option_in_effect(const struct member *m, const char *keyword, const char *variab
 	return value == NULL && variable != NULL && member_wants_tls(m) ? getenv(variable) : value;
 }
 
-/* What the nodes' connection string keeps of the administrator's: how to be sure whom it talks to */
+/*
+ * Builds the connection string with which the other members connect to m.  From the administrator's
+ * string, it keeps the address and the options for encryption and for verifying the server's identity.
+ */
 const char *
 member_conninfo(const struct creation *c, const struct member *m, const char *password)
 {
@@ -198,9 +206,12 @@ server_database(const struct creation *c, const struct member *m)
 /* ---- pg_hba.conf ---- */
 
 /*
- * Its host's addresses, as a rule.  But a machine may know its own name as 127.0.1.1
- * (Debian's /etc/hosts): where we are on the same machine, the other server sees the right
- * one in our own connection.
+ * Stores in sources[] the addresses from which m may connect to the server "to", and returns their
+ * number.
+ *
+ * Normally these are the addresses of m's host name.  But a machine may resolve its own name to
+ * 127.0.1.1, as with Debian's /etc/hosts.  If m runs on this machine, we therefore add the address from
+ * which "to" sees our own connection.
  */
 int
 member_sources(const struct member *m, const struct member *to, const char **sources)
@@ -231,7 +242,7 @@ member_wants_tls(const struct member *m)
 static const char *
 login_line(const struct creation *c, const struct member *m, const char *network)
 {
-	/* further databases can be replicated at any time, and the role is a superuser anyway */
+	/* Allow all databases on a node: more can be replicated at any time, and the role is a superuser anyway. */
 	const char *database = m->referee ? text_format("\"%s\"", text_double_quotes(server_database(c, m), '"')) : "all";
 
 	return text_format("%s  %s  \"%s\"  %s  scram-sha-256\n", member_wants_tls(m) ? "hostssl" : "host   ",
