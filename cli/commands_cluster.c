@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * commands_cluster.c
- *		The table of commands, continued: mtm cluster.
+ *		Command table for the subcommands of "mtm cluster".
  *
- *-------------------------------------------------------------------------
  */
 #include "commands.h"
 

@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * commands_node.c
- *		The table of commands, continued: mtm node.
+ *		Command table for the subcommands of "mtm node".
  *
- *-------------------------------------------------------------------------
  */
 #include "commands.h"
 
