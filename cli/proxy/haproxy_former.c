@@ -1,13 +1,12 @@
 /*-------------------------------------------------------------------------
  *
  * haproxy_former.c
- *		Sessions that an HAProxy had before it was reloaded.
+ *		Counts the sessions that old HAProxy processes still hold after a reload.
  *
- * The former process keeps them until their clients go.  The admin socket belongs to
- * the new one, which knows nothing of them; so they are found as the system sees them:
- * connections to the node's address, of other children of the same parent.
+ * After a reload, the old process keeps its sessions until their clients disconnect.  The admin socket
+ * belongs to the new process, which does not report them.  We therefore find them in /proc, as TCP
+ * connections to the node's address that belong to siblings of the new process.
  *
- *-------------------------------------------------------------------------
  */
 #include "proxies.h"
 
@@ -30,7 +29,7 @@ struct inodes
 	unsigned long *inode;
 };
 
-/* Name and parent, from /proc/PID/stat */
+/* Reads a process's name and parent PID from /proc/PID/stat */
 static bool
 read_process(pid_t pid, char *name, size_t size, pid_t *parent)
 {
@@ -54,7 +53,10 @@ read_process(pid_t pid, char *name, size_t size, pid_t *parent)
 	return true;
 }
 
-/* The sockets that a process has open; false: we may not look */
+/*
+ * Adds the inodes of a process's open sockets to the list.  Returns false if we lack the permission to
+ * read them.
+ */
 static bool
 add_sockets(pid_t pid, struct inodes *list)
 {
@@ -62,7 +64,7 @@ add_sockets(pid_t pid, struct inodes *list)
 	DIR		   *dir = opendir(path);
 	const struct dirent *entry;
 
-	/* it may have ended meanwhile */
+	/* A process that has exited in the meantime is not an error. */
 	if (dir == NULL)
 		return errno != EACCES && errno != EPERM;
 	while ((entry = readdir(dir)) != NULL)
@@ -92,7 +94,10 @@ add_sockets(pid_t pid, struct inodes *list)
 	return true;
 }
 
-/* "10.0.0.1:5432" or "[::1]:5432" as /proc/net/tcp has it: each four bytes as a number of this machine */
+/*
+ * Converts "10.0.0.1:5432" or "[::1]:5432" to the format of /proc/net/tcp, which prints each four bytes
+ * of the address as a hexadecimal number in host byte order.  Returns NULL if the address is invalid.
+ */
 static const char *
 kernel_address(const char *address, bool *v6)
 {
@@ -113,7 +118,7 @@ kernel_address(const char *address, bool *v6)
 	return text_format("%s:%04X", text, (unsigned) atoi(colon + 1));
 }
 
-/* Connections to that address among the sockets */
+/* Counts the given sockets that have an established TCP connection to the address */
 static int
 count_connections(const char *address, const struct inodes *sockets)
 {
@@ -155,7 +160,7 @@ haproxy_former_sessions(const char *socket_path, const char *address, int timeou
 	DIR		   *processes;
 	const struct dirent *entry;
 
-	/* an HAProxy in a container has its processes for itself */
+	/* The PID may not be visible to us, for example if HAProxy runs in a container. */
 	if (present == 0 || !read_process(present, name, sizeof(name), &master))
 		return 0;
 	processes = opendir("/proc");
