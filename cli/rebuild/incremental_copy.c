@@ -1,25 +1,27 @@
 /*-------------------------------------------------------------------------
  *
  * incremental_copy.c
- *		An old data directory becomes a base backup, by what differs.
+ *		Turns an old data directory into a base backup by copying only the pages that differ.
  *
- * As pg_basebackup, between pg_backup_start() and pg_backup_stop(), while the server
- * works: a file that changes while it is read is put right by the WAL since the start.  But of
- * each file the server first tells digests of its pages, and only those that differ here
- * travel.  A page with the same digest has what a copy made at that moment would have.
- * Changes are spread: where one page of a hundred differs, so does nearly each longer piece.
+ * Like pg_basebackup, we read the files of a running server between pg_backup_start() and
+ * pg_backup_stop(), and rely on WAL replay to fix pages that change in the meantime.  But for each file,
+ * the server first sends a digest of every page, and we fetch only the pages whose local digest differs.
+ * A page with the same digest already holds what a full copy would have read at that moment.  We compare
+ * single pages because changes are scattered: if one page in a hundred differs, so does nearly every
+ * larger chunk.
  *
  * Page checksums are verified before a page is written, and also for the pages that are kept.
  *
- * Left out are the files that pg_basebackup leaves out, and for the same reasons; the WAL
- * comes through the standby's slot.  The user's files are neither copied nor touched here
- * (data_directory.h), except for postgresql.auto.conf.
+ * We skip the same files as pg_basebackup, for the same reasons.  WAL arrives through the standby's
+ * replication slot.  Files that do not belong to PostgreSQL (data_directory.h) and the configuration
+ * files are neither copied nor touched, except for postgresql.auto.conf.
  *
- * One process would leave disks, processors and network idle in turns.  So it has workers,
- * each with a connection of its own.  They take the largest file that nobody has, it takes the
- * smallest: those cost round trips, not reading.
+ * A single process would use the disks, CPUs and network only one at a time, so we start workers, each
+ * with its own connection.  They take the largest remaining file, while the main process takes the
+ * smallest.  Small files cost mostly round trips rather than reads.
  *
- *-------------------------------------------------------------------------
+ * Identifiers call this operation a "refresh".
+ *
  */
 #include "incremental_copy.h"
 
@@ -48,7 +50,8 @@
 #include "../standby/page_checksums.h"
 
 #define PAGE			MTM_DIGEST_PAGE
-#define FETCH_BYTES		(2 * 1024 * 1024)	/* fetched at once, in so many runs of pages */
+#define FETCH_BYTES		(2 * 1024 * 1024)	/* one query fetches at most this many bytes, in at most
+											 * FETCH_RUNS ranges of pages */
 #define FETCH_RUNS		64
 #define ANSWER_MS		(10 * 60 * 1000)
 #define CHECKPOINT_MS	(60 * 60 * 1000)
@@ -57,10 +60,10 @@
 #define WORKERS			3
 #define MB				(1024.0 * 1024.0)
 #define CONTROL_FILE	"global/pg_control"
-/* Of a row of pg_stat_activity; no other server has the same */
+/* SQL expression that identifies a row of pg_stat_activity uniquely, even across servers */
 #define SESSION			"pid || ' ' || extract(epoch FROM backend_start)"
 
-/* Their contents are the running server's own */
+/* Directories that are left empty, because their contents are meaningful only to the running source */
 #define EMPTIED \
 	"'pg_wal', 'pg_replslot', 'pg_dynshmem', 'pg_notify', 'pg_serial', 'pg_snapshots', 'pg_stat_tmp', 'pg_subtrans'," \
 	" 'base/pgsql_tmp', 'pg_multimaster/log', 'pg_multimaster/log.next'"
@@ -72,12 +75,12 @@ struct remote_file
 	int64_t		size;
 };
 
-/* By the process that leads and its workers */
+/* State in shared memory, used by the main process and its workers */
 struct shared
 {
-	atomic_int	taken;			/* of the files */
+	atomic_int	taken;			/* number of files that a process has claimed */
 	atomic_int	next_large;
-	atomic_int	failure;		/* the first one, which alone is told: enum mtm_exit */
+	atomic_int	failure;		/* enum mtm_exit of the first failure; only that one is reported */
 	_Atomic int64_t compared;
 	_Atomic int64_t fetched;
 	_Atomic int64_t reserved_until_us;	/* see throttle() */
@@ -87,16 +90,16 @@ struct refresh
 {
 	const char *dir;
 	const char *conninfo;
-	const char *session;		/* that has begun the backup */
+	const char *session;		/* SESSION value of the backend that started the backup */
 	int			max_rate_kb;	/* per second, for all processes together; 0: unlimited */
 	mode_t		mask;			/* umask that preserves the directory's group access */
 	bool		has_checksums;
 	bool		is_worker;
-	bool		has_written;	/* to the file at hand */
+	bool		has_written;	/* we have written to the current file */
 	struct shared *shared;
 	PGconn	   *conn;
-	unsigned char key[MTM_DIGEST_KEY_BYTES];	/* of the digests */
-	struct remote_file *files;	/* by path, as strcmp() has it; later by size */
+	unsigned char key[MTM_DIGEST_KEY_BYTES];	/* random key for the page digests */
+	struct remote_file *files;	/* sorted by strcmp() of the path at first, later by size */
 	int			n;
 	int64_t		total;
 	int64_t		shown_ms;
@@ -140,7 +143,7 @@ failed(const struct refresh *r, enum mtm_exit rc, const char *message)
 	return fail(rc, "%s", message);
 }
 
-/* MTM_EXIT_OK: no reason to stop */
+/* Returns MTM_EXIT_OK unless we were interrupted or one of the processes has failed */
 static enum mtm_exit
 check_stop(const struct refresh *r)
 {
@@ -160,14 +163,14 @@ failed_there(const struct refresh *r, const PGresult *result)
 				  text_format("could not copy the data: %s", result_error(result, r->conn)));
 }
 
-/* For the result of a function in page_checksums.h */
+/* Reports a failure if "damage", the result of a function in page_checksums.h, is not NULL */
 static enum mtm_exit
 stop_if_damaged(const struct refresh *r, const char *damage)
 {
 	return damage ? failed(r, MTM_EXIT_CONFIG, text_format("%s; specify another node with --from", damage)) : MTM_EXIT_OK;
 }
 
-/* ---- what is there ---- */
+/* ---- listing the source's files ---- */
 
 static enum mtm_exit
 list_files(struct refresh *r)
@@ -182,7 +185,11 @@ list_files(struct refresh *r)
 		"  LATERAL pg_stat_file(f.path || '/' || n, true) s"
 		" WHERE f.isdir AND f.path NOT IN (" EMPTIED "))"
 		"SELECT path, isdir, size FROM f WHERE isdir IS NOT NULL"
-		/* recovery removes temporary relations, and resets unlogged ones from their init forks */
+
+		/*
+		 * Skip temporary and unlogged relations.  Recovery removes the former, and resets the latter
+		 * from their init forks.
+		 */
 		" AND path !~ '^base/[0-9]+/t[0-9]'"
 		" AND NOT EXISTS (SELECT FROM f i WHERE i.path = substring(f.path, '^(base/[0-9]+/[0-9]+)(?:_fsm|_vm)?(?:[.][0-9]+)?$') || '_init')"
 		" ORDER BY path COLLATE \"C\"";
@@ -217,9 +224,12 @@ compare_paths(const void *a, const void *b)
 	return strcmp(((const struct remote_file *) a)->path, ((const struct remote_file *) b)->path);
 }
 
-/* ---- what is here, and not there ---- */
+/* ---- removing files that the source does not have ---- */
 
-/* below: "" or a path that ends with a slash */
+/*
+ * Recursively removes PostgreSQL's files that the source does not have or that a backup omits.  "below"
+ * is the subdirectory to scan: "" or a path that ends with a slash.
+ */
 static enum mtm_exit
 remove_others(const struct refresh *r, const char *below)
 {
@@ -242,7 +252,7 @@ remove_others(const struct refresh *r, const char *below)
 
 		if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 || !data_is_own(key.path))
 			continue;
-		/* pg_wal may be a link to another disk, and stays one */
+		/* pg_wal may be a symbolic link to another disk, which we must preserve. */
 		if ((strcmp(key.path, "pg_wal") == 0 ? stat : lstat) (local(r, key.path), &st) != 0)
 			continue;
 		is_dir = S_ISDIR(st.st_mode);
@@ -259,7 +269,7 @@ remove_others(const struct refresh *r, const char *below)
 	return rc;
 }
 
-/* ---- one file ---- */
+/* ---- copying one file ---- */
 
 static void
 show_progress(struct refresh *r)
@@ -298,7 +308,10 @@ read_int64(const char *value)
 	return (int64_t) be64toh(n);
 }
 
-/* offsets, lengths: arrays as SQL has them; *end: where the file ends, as far as they tell */
+/*
+ * Fetches byte ranges of a file and writes them to fd.  "offsets" and "lengths" are comma-separated
+ * lists.  Updates *end, the file's length on the source, if the data shows that it has changed.
+ */
 static enum mtm_exit
 fetch(struct refresh *r, int fd, const char *path, const char *offsets, const char *lengths, int64_t *end)
 {
@@ -312,7 +325,7 @@ fetch(struct refresh *r, int fd, const char *path, const char *offsets, const ch
 	for (int i = 0; rc == MTM_EXIT_OK && i < PQntuples(result); i++)
 	{
 		int64_t		offset = read_int64(PQgetvalue(result, i, 0));
-		int64_t		len = PQgetlength(result, i, 2);	/* 0 also when it is gone */
+		int64_t		len = PQgetlength(result, i, 2);	/* also 0 if the file was removed */
 
 		if (r->has_checksums)
 			rc = stop_if_damaged(r, pages_check(r->conn, path, offset, PQgetvalue(result, i, 2), len));
@@ -350,7 +363,7 @@ throttle(struct refresh *r, int64_t bytes)
 	return rc;
 }
 
-/* All pages that are not the same */
+/* Fetches all pages for which same[] is false */
 static enum mtm_exit
 fetch_others(struct refresh *r, int fd, const char *path, int64_t npages, const bool *same, int64_t *end)
 {
@@ -395,8 +408,9 @@ fetch_others(struct refresh *r, int fd, const char *path, int64_t npages, const 
 }
 
 /*
- * Which pages are as there?  *end: the file's length there, and *same has as many; NULL: the
- * file is gone.
+ * Compares the page digests of the local and the remote file.  Sets *end to the remote file's length,
+ * and *same to an array with one flag for each of its pages.  Leaves *same NULL if the remote file no
+ * longer exists.
  */
 static enum mtm_exit
 compare_pages(struct refresh *r, int fd, const struct remote_file *f, bool **same, int64_t *end)
@@ -409,11 +423,11 @@ compare_pages(struct refresh *r, int fd, const struct remote_file *f, bool **sam
 	PGresult   *result;
 	enum mtm_exit rc = MTM_EXIT_OK;
 
-	/* both sides at once */
+	/* Send the query first, so that both sides compute their digests in parallel. */
 	if (!PQsendQueryParams(r->conn, "SELECT length, digests FROM mtm.page_digests($1, $2)", 2, NULL, params, lengths, formats, 1))
 		return failed_there(r, NULL);
 	(void) PQflush(r->conn);
-	/* what cannot be read here is copied: that may be why the node is rebuilt */
+	/* If the local file is unreadable, copy all of it.  That may be the very reason for the rebuild. */
 	known = mtm_digest_file(fd, 0, f->size, r->key, ours);
 	known = known < 0 ? 0 : mtm_digest_pages(known);
 
@@ -452,14 +466,18 @@ refresh_file(struct refresh *r, const struct remote_file *f)
 	gone = same == NULL;
 	if (rc == MTM_EXIT_OK && !gone)
 		rc = fetch_others(r, fd, f->path, mtm_digest_pages(end), same, &end);
-	/* what its former server has left unsynced, the next one syncs before it recovers */
+
+	/*
+	 * Sync the file only if we changed it.  Anything that the old server left unsynced is synced by the
+	 * new one before it starts recovery.
+	 */
 	if (rc == MTM_EXIT_OK && (r->has_written || lseek(fd, 0, SEEK_END) != end) &&
 		(ftruncate(fd, end) != 0 || fdatasync(fd) != 0))
 		rc = failed_here(r, f->path);
 	close(fd);
 	if (rc == MTM_EXIT_OK && !gone && r->has_checksums)
 		rc = stop_if_damaged(r, pages_check_file(r->conn, r->dir, f->path));
-	/* it went while we looked: the WAL says so, too */
+	/* The source has removed the file since we listed it.  WAL replay would remove it too. */
 	if (rc == MTM_EXIT_OK && gone && unlink(local(r, f->path)) != 0)
 		rc = failed_here(r, f->path);
 	atomic_fetch_add(&r->shared->compared, f->size);
@@ -468,7 +486,7 @@ refresh_file(struct refresh *r, const struct remote_file *f)
 	return rc;
 }
 
-/* ---- all ---- */
+/* ---- copying all files ---- */
 
 static enum mtm_exit
 refresh_files(struct refresh *r)
@@ -486,7 +504,10 @@ refresh_files(struct refresh *r)
 	return rc;
 }
 
-/* Without a connection to the very server of the backup, it leaves the work to the others */
+/*
+ * Main function of a worker.  If it cannot connect, or reaches a server other than the one on which the
+ * backup was started, it exits and leaves the files to the other processes.
+ */
 static int
 work(void *arg)
 {
@@ -508,7 +529,7 @@ work(void *arg)
 	return rc;
 }
 
-/* When this returns, none of them writes any more */
+/* Waits for the workers to exit, and kills them after a failure.  None can write any more when this returns. */
 static enum mtm_exit
 end_workers(struct refresh *r, const pid_t *workers, enum mtm_exit rc)
 {
@@ -532,7 +553,7 @@ end_workers(struct refresh *r, const pid_t *workers, enum mtm_exit rc)
 	return rc;
 }
 
-/* Large ones first */
+/* qsort comparator that puts the largest files first */
 static int
 compare_sizes(const void *a, const void *b)
 {
@@ -563,7 +584,7 @@ refresh_all(struct refresh *r)
 	return end_workers(r, workers, refresh_files(r));
 }
 
-/* It may be written while it is read: what is read twice is whole */
+/* Reads pg_control until two consecutive reads agree, because a concurrent write could give us a torn copy */
 static PGresult *
 read_control_file(const struct refresh *r)
 {
@@ -596,7 +617,7 @@ sync_directory(const struct refresh *r, const char *path)
 	return rc;
 }
 
-/* One by one: syncfs() would wait for all that other servers have written to that disk */
+/* Syncs the directories one by one.  syncfs() would also wait for other servers' writes to the same disk. */
 static enum mtm_exit
 sync_directories(const struct refresh *r)
 {
@@ -610,7 +631,7 @@ sync_directories(const struct refresh *r)
 	return rc;
 }
 
-/* The control file comes last: with it the directory is a backup */
+/* Finishes the backup.  pg_control is written last, because it allows a server to start in the directory. */
 static enum mtm_exit
 complete(struct refresh *r)
 {
@@ -684,7 +705,7 @@ refresh_directory(const char *dir, const struct primary *p, int max_rate_kb)
 		return fail(MTM_EXIT_INTERNAL, "could not get shared memory: %s", strerror(errno));
 	r.mask = stat(dir, &st) == 0 && (st.st_mode & 0750) == 0750 ? 0027 : 0077;
 	old_mask = umask(r.mask);
-	/* a failure ends it with the connection */
+	/* After a failure, the server aborts the backup when our connection closes. */
 	rc = refresh_all(&r);
 	if (rc == MTM_EXIT_OK)
 		rc = complete(&r);

@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * incremental_copy.h
- *		An old data directory becomes a base backup, by what differs.
+ *		Turns an old data directory into a base backup by copying only the pages that differ.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef INCREMENTAL_COPY_H
 #define INCREMENTAL_COPY_H
@@ -11,17 +10,18 @@
 #include "../standby/standby.h"
 
 /*
- * Can it be done?  The directory must be of the same initdb as the server: a copy of it, or
- * both of a third one.  Else nothing in it is alike.
+ * Can the directory be copied incrementally?  It must have the source's system identifier, since
+ * otherwise hardly any page would match.  The source must also have no user-defined tablespaces.
  */
 extern bool refresh_possible(const char *dir, const struct primary *p);
 
-/* Does the server tell digests?  Its extension must be of release 1.4 or later. */
+/* Can the source compute page digests?  That requires version 1.4 or later of the extension. */
 extern bool refresh_is_offered(const struct primary *p);
 
 /*
- * The directory's server must be ended.  From the beginning to a successful end it has no
- * control file, and no server starts in it.  Can be repeated.
+ * Makes the directory a base backup of the source.  Its server must be stopped.  pg_control is removed
+ * first and written again only on success, so no server can start from an incomplete copy.  It is safe
+ * to retry after a failure.  max_rate_kb limits the transfer in kB/s, unless it is 0.
  */
 extern enum mtm_exit refresh_directory(const char *dir, const struct primary *p, int max_rate_kb);
 

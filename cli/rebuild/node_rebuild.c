@@ -1,25 +1,27 @@
 /*-------------------------------------------------------------------------
  *
  * node_rebuild.c
- *		mtm node rebuild: a node gets a new copy of another one's data, and keeps its
- *		number, address and settings.
+ *		mtm node rebuild: replaces a node's data with a copy from another node (the source), while
+ *		keeping its ID, address and settings.
  *
- * It first checks what the copy will need, so that a refusal leaves the members as they are.  It also
- * lists what exists only on this server (inventory.c), and refuses to lose it.
- * Then, in this order; DIR.rebuild has what is kept, and how far it has come:
- *	 clear		the server ends, the cluster goes on without the node, its number
- *				becomes free, its data goes (all of it, where nothing in it is of use);
- *	 copy		a base backup into the same directory, by what differs if that can be
- *				(incremental_copy.c), which joins as a learner as with "mtm node add";
- *	 settings	the node's own files of settings come back, and the server starts with them.
- *				Those that Debian has in /etc are not touched: until then the copy has others.
- *				Only then does the node get its vote, and go online.
- * The command can be given again after any interruption, and goes on with its step.
+ * The command first checks everything that the copy will need, so that a refusal leaves the membership
+ * unchanged.  It also lists the data that exists only on this server (inventory.c), and refuses to
+ * discard it unless told to.  It then takes three steps:
  *
- * The number may be given again because the server that had it is ended and its identity removed
- * first.  If that was on another machine, the members turn it away when it returns.
+ * * "clear" stops the server, drops the node from the cluster and frees its ID.  It removes the old
+ *   data, except for what an incremental copy can reuse.
+ * * "copy" takes a base backup into the same directory, incrementally if possible (incremental_copy.c).
+ *   The copy joins the cluster as a learner, as in "mtm node add".
+ * * "settings" restores the node's own configuration files and restarts the server with them.  Files
+ *   that Debian keeps in /etc are never touched; until this step, the copy uses interim ones.  Only now
+ *   does the node become a voter and go online.
  *
- *-------------------------------------------------------------------------
+ * DIR.rebuild holds the files that are preserved, and records the current step.  After any interruption,
+ * the command can be run again and resumes at that step.
+ *
+ * Reusing the node ID (called "number" in the code) is safe because the old server is first stopped and
+ * its node file removed.  If that server was on another machine, the members reject it when it returns.
+ *
  */
 #include "node_rebuild.h"
 
@@ -53,10 +55,10 @@
 #include "run.h"
 
 #define ENDED_TIMEOUT_MS	10000
-#define ONLINE_TIMEOUT_S	3600	/* without --timeout */
+#define ONLINE_TIMEOUT_S	3600	/* used if --timeout is not given */
 #define POLL_MS				100
 
-/* ---- what is known ---- */
+/* ---- saved progress, and identifying the node ---- */
 
 static const char *
 conf_path(const struct rebuild *r)
@@ -129,7 +131,10 @@ identity_path(const struct rebuild *r)
 	return text_format("%s/pg_multimaster/node", r->s.dir);
 }
 
-/* The node file from before the rebuild, even if pg_multimaster is lost.  NULL for a copy or any other server. */
+/*
+ * Returns the text of the node file, using its spare copy (NODE_MARK) if pg_multimaster was lost.
+ * Returns NULL if the directory is not a node's, as with a standby or a restored backup.
+ */
 static const char *
 former_identity(const struct rebuild *r)
 {
@@ -147,7 +152,10 @@ member_value(const struct rebuild *r, const struct primary *p, const char *colum
 	return primary_value(p, text_format("SELECT %s FROM mtm.nodes() WHERE id = %d", column, r->number));
 }
 
-/* Which node, from the argument or its files; is it one to rebuild? */
+/*
+ * Determines the node ID from the argument or the data directory, and checks that we may rebuild that
+ * node here
+ */
 static enum mtm_exit
 identify(struct rebuild *r, const struct primary *p)
 {
@@ -188,7 +196,11 @@ identify(struct rebuild *r, const struct primary *p)
 		hint("If that cluster has replaced the old one, retry with --replace-directory.");
 		return MTM_EXIT_REFUSED;
 	}
-	/* there the number may be another server's */
+
+	/*
+	 * The directory comes from another cluster, and in this one its ID already belongs to a different
+	 * server.
+	 */
 	if (cluster != NULL && strcmp(cluster, ours) != 0 && member_value(r, p, "id") != NULL)
 	{
 		fail(MTM_EXIT_REFUSED, "%s was node %d of another cluster, and this cluster already has a different node %d", r->s.dir,
@@ -201,7 +213,10 @@ identify(struct rebuild *r, const struct primary *p)
 	return MTM_EXIT_OK;
 }
 
-/* The file of a node that was added later lists only the members before it */
+/*
+ * Returns the address that "mtm node add" recorded for this node, or NULL.  This is needed for a node
+ * that was added later, because its node file lists only the members that joined before it.
+ */
 static const char *
 joined_conninfo(const struct rebuild *r)
 {
@@ -218,7 +233,7 @@ find_address(struct rebuild *r, const struct primary *p)
 {
 	const char *conninfo = member_value(r, p, "conninfo");
 
-	/* an interrupted command has taken it out of the cluster, and noted its address */
+	/* An interrupted run may have dropped the node already, but it saved the address first. */
 	if (conninfo == NULL && r->step != NULL)
 		conninfo = text_format("host=%s%s%s", conninfo_value(r->host), r->port ? " port=" : "", r->port ? r->port : "");
 	if (conninfo == NULL)
@@ -239,14 +254,14 @@ find_address(struct rebuild *r, const struct primary *p)
 	return MTM_EXIT_OK;
 }
 
-/* Why the node has left its cluster for good; NULL: it has not */
+/* Returns the reason why the node has permanently left its cluster, or NULL if it has not */
 static const char *
 end_reason(const struct rebuild *r)
 {
 	return text_line_value(former_identity(r), "ended");
 }
 
-/* Lists what exists only here, and refuses to lose it unasked */
+/* Lists the data that exists only on this server, and refuses to discard it without a --discard option */
 static enum mtm_exit
 check_losses(struct rebuild *r, const struct primary *p)
 {
@@ -265,20 +280,26 @@ check_losses(struct rebuild *r, const struct primary *p)
 	const char *ended;
 	enum mtm_exit rc;
 
-	/* these have taken no writes of their own, unlike a copy that was released */
+	/*
+	 * A standby or a read-only copy has accepted no writes of its own, so we can treat its database as
+	 * replicated.  That is not true of a copy that has been made writable.
+	 */
 	if (v.database_oid == NULL && (path_exists(text_format("%s/standby.signal", r->s.dir)) || standby_is_read_only_copy(&r->s)))
 		v.database_oid = text_line_value(file_read(text_format("%s/pg_multimaster/copied_from", r->s.dir), true), "database_oid");
 	progress("looking for data that exists only in %s", r->s.dir);
 	rc = inventory_take(&v);
 	ended = end_reason(r);
-	/* whoever forced a quorum has already agreed to lose the commits of the nodes left out */
+	/* If the node was left out by a forced quorum, the administrator has already agreed to lose its commits. */
 	if (ended != NULL && strstr(ended, "goes on without this node") == NULL)
 		text_list_add(&v.lost, text_format("any acknowledged commits that no other node has: %s", ended));
 	r->look_again = v.running && !v.discard_all;
 	return rc == MTM_EXIT_OK ? inventory_judge(&v) : rc;
 }
 
-/* After the list of losses: --force overrides both refusals */
+/*
+ * Refuses to rebuild an online node.  This runs after check_losses() has printed its list, because
+ * --force overrides both refusals and the user should see both.
+ */
 static enum mtm_exit
 check_not_online(const struct rebuild *r, const struct primary *p)
 {
@@ -291,11 +312,11 @@ check_not_online(const struct rebuild *r, const struct primary *p)
 	return MTM_EXIT_REFUSED;
 }
 
-/* ---- clear ---- */
+/* ---- the "clear" step ---- */
 
 /*
- * With its server here stopped, nobody may answer as this node: another machine would have
- * it, and two servers would get one number.
+ * Checks that the source no longer sees the node running, now that the local server is stopped.  If it
+ * does, the node runs on another machine, and a rebuild would give two servers the same ID.
  */
 static enum mtm_exit
 check_ended(const struct rebuild *r, const struct primary *p)
@@ -311,7 +332,10 @@ check_ended(const struct rebuild *r, const struct primary *p)
 	return MTM_EXIT_REFUSED;
 }
 
-/* The others go on without it.  A leader that was ended is followed first. */
+/*
+ * Drops the node from the cluster.  Failures are retried, because if the stopped node was the leader,
+ * the others must first elect a new one.
+ */
 static enum mtm_exit
 leave_cluster(const struct rebuild *r, const struct primary *p)
 {
@@ -339,7 +363,10 @@ leave_cluster(const struct rebuild *r, const struct primary *p)
 	return connection_query_failed() ? MTM_EXIT_CONNECT : MTM_EXIT_OK;
 }
 
-/* From then on it is no member, whoever starts it, also after a loss of power */
+/*
+ * Durably removes the node file, so that the server can never again start as that member, even after a
+ * power loss
+ */
 static enum mtm_exit
 remove_identity(const struct rebuild *r)
 {
@@ -357,7 +384,7 @@ remove_identity(const struct rebuild *r)
 	return ok ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 
-/* Role, slot and limit that an interrupted copy has left on its source */
+/* Removes the role, slot, access rules and WAL limit that an interrupted copy has left on its source */
 static enum mtm_exit
 release_source(const struct rebuild *r, const struct primary *p)
 {
@@ -376,13 +403,13 @@ release_source(const struct rebuild *r, const struct primary *p)
 	return MTM_EXIT_OK;
 }
 
-/* Before anything is made there */
+/* Notes the source and the name of our role and slot there.  This must be saved before they are created. */
 static void
 note_source(struct rebuild *r, const struct primary *p)
 {
 	const char *limit = primary_value(p, "SELECT nullif(setting, '-1') FROM pg_settings WHERE name = 'max_slot_wal_keep_size'");
 
-	/* the limit of an earlier attempt may be in force for a moment longer */
+	/* The WAL limit of an earlier attempt may still be in effect, although we have just reset it. */
 	r->wal_limit = limit == NULL || (r->wal_limit && r->source == p->node_id);
 	r->source = p->node_id;
 	r->name = primary_unused_name(p, standby_default_name(r->s.dir));
@@ -394,7 +421,7 @@ clear(struct rebuild *r, const struct primary *p)
 	enum mtm_exit rc = MTM_EXIT_OK;
 	bool		there = access(r->s.dir, F_OK) == 0;
 
-	/* each time: after an interruption --from may name another node */
+	/* Check this on every run, because after an interruption --from may name a different node. */
 	if (r->refresh && !refresh_is_offered(p))
 	{
 		progress("taking a full copy of node %d: an incremental copy requires extension version 1.4 or later there", p->node_id);
@@ -406,7 +433,11 @@ clear(struct rebuild *r, const struct primary *p)
 		if (rc != MTM_EXIT_OK && server_end_for_good(r->s.dir, STANDBY_ANSWER_MS))
 			rc = MTM_EXIT_OK;
 	}
-	/* clients could write until now, and pg_hba.conf may have hidden a database from us */
+
+	/*
+	 * List the losses again.  Clients could write until the server stopped, and while it was running,
+	 * pg_hba.conf may have kept us out of a database.
+	 */
 	if (rc == MTM_EXIT_OK && r->look_again && (rc = check_losses(r, p)) != MTM_EXIT_OK)
 	{
 		hint("The server was stopped; its data is intact.");
@@ -431,9 +462,12 @@ clear(struct rebuild *r, const struct primary *p)
 	return write_conf(r, "copy");
 }
 
-/* ---- copy ---- */
+/* ---- the "copy" step ---- */
 
-/* Servers before release 1.6 assign the lowest free ID, which need not be the former one */
+/*
+ * Updates r->number if the copy has joined under a different ID.  Servers before release 1.6 assign the
+ * lowest free ID, which need not be the former one.
+ */
 static void
 adopt_node_id(struct rebuild *r, const struct primary *p)
 {
@@ -449,7 +483,7 @@ adopt_node_id(struct rebuild *r, const struct primary *p)
 	r->number = atoi(id);
 }
 
-/* A copy has the identity of the node that was copied, until it is a member itself */
+/* Has the copy become a member?  Until it does, its node file is that of the source. */
 static bool
 has_joined(struct rebuild *r, const struct primary *p)
 {
@@ -472,7 +506,7 @@ continue_join(const struct rebuild *r, const struct primary *p, bool will_restar
 	return rc;
 }
 
-/* It was interrupted when the copy was a member already: that goes on */
+/* Resumes a rebuild that was interrupted after the copy had become a member */
 static enum mtm_exit
 finish_joining(struct rebuild *r, const struct primary *p)
 {
@@ -485,7 +519,7 @@ finish_joining(struct rebuild *r, const struct primary *p)
 	return continue_join(r, p, r->options != NULL);
 }
 
-/* Would the copy come to nothing, when the data is gone already? */
+/* Checks that the source can be copied, so that we do not find out only after the old data is gone */
 static enum mtm_exit
 check_others(const struct rebuild *r, const struct primary *p)
 {
@@ -506,7 +540,10 @@ check_others(const struct rebuild *r, const struct primary *p)
 	return primary_check(&r->s, p);
 }
 
-/* Damage without a problem code of its own: that which a backup has found, and any on a source before release 1.9 */
+/*
+ * Refuses a source with damaged pages that it does not report as a problem code.  That applies to damage
+ * found by a backup, and to all damage before release 1.9.
+ */
 static enum mtm_exit
 check_source_intact(const struct primary *p)
 {
@@ -521,7 +558,10 @@ check_source_intact(const struct primary *p)
 	return MTM_EXIT_REFUSED;
 }
 
-/* The copy would fail, or inherit the source's trouble, after this node's data has been given up */
+/*
+ * Refuses a source that reports serious problems.  The copy would fail or inherit them, and by then this
+ * node's data would be gone.
+ */
 static enum mtm_exit
 check_source(const struct primary *p)
 {
@@ -539,7 +579,7 @@ check_source(const struct primary *p)
 	return MTM_EXIT_REFUSED;
 }
 
-/* The programs, port and logins of the copy that a later step will make */
+/* Checks in advance the programs, the port and the logins that the "copy" step will need */
 static enum mtm_exit
 check_connections(const struct rebuild *r, const struct primary *p)
 {
@@ -547,7 +587,7 @@ check_connections(const struct rebuild *r, const struct primary *p)
 	enum mtm_exit rc = server_may_run(r->s.dir) ? MTM_EXIT_OK : check_ended(r, p);
 
 	copy.port = r->port ? atoi(r->port) : 0;
-	copy.tls = false;			/* or standby_settle() would write a file */
+	copy.tls = false;			/* otherwise standby_settle() would write a file */
 	if (rc == MTM_EXIT_OK)
 		rc = standby_settle(r->inv, &copy, p);
 	return rc == MTM_EXIT_OK ? rebuild_check_logins(&copy, p, r->number, r->own_rules) : rc;
@@ -556,7 +596,10 @@ check_connections(const struct rebuild *r, const struct primary *p)
 static enum mtm_exit
 check_majority(const struct rebuild *r, const struct primary *p)
 {
-	/* after it has been dropped, and also before, when it is stopped but still counts as a voter */
+	/*
+	 * The other members must form a majority both after the node has been dropped, and before that,
+	 * while it is stopped but still counts as a voter.
+	 */
 	const char *enough = primary_value(p, text_format("SELECT (SELECT 2 * count(*) FILTER (WHERE state = 'online') > count(*)"
 													  "  FROM mtm.nodes() WHERE kind <> 'referee' AND id <> %d)"
 													  " AND (SELECT 2 * count(*) FILTER (WHERE id <> %d AND state NOT IN ('unknown', 'disabled')) > count(*)"
@@ -615,7 +658,7 @@ begin(struct rebuild *r, const struct primary *p)
 		hint("If the node was on another machine before, that server cannot rejoin; disable its service.");
 		rc = confirm(r->inv, "Rebuild it?");
 	}
-	/* after the consent, because it changes access rules */
+	/* This check changes the members' access rules, so it must come after the confirmation. */
 	if (rc == MTM_EXIT_OK)
 		rc = check_connections(r, p);
 	if (rc == MTM_EXIT_OK && (!keep_admit_nodes(r, p) || !keep_settings(r)))
@@ -623,7 +666,10 @@ begin(struct rebuild *r, const struct primary *p)
 	return rc == MTM_EXIT_OK ? write_conf(r, "clear") : rc;
 }
 
-/* --from may name another node than at first.  In another cluster, the ID would be another server's. */
+/*
+ * Checks that an interrupted rebuild can be resumed. --from may name a different node than before, but
+ * not one of another cluster in which our ID belongs to a different server.
+ */
 static enum mtm_exit
 resume(struct rebuild *r, const struct primary *p)
 {
@@ -653,7 +699,7 @@ resume(struct rebuild *r, const struct primary *p)
 	return MTM_EXIT_OK;
 }
 
-/* As the server's user: all that comes before the new copy */
+/* Does everything that precedes the new copy.  Runs as the server's OS user. */
 static int
 prepare_as_owner(void *arg)
 {
@@ -672,10 +718,14 @@ prepare_as_owner(void *arg)
 		rc = check_source(&p);
 	if (rc == MTM_EXIT_OK && r->step == NULL)
 		rc = keep_check_directory(r);
-	/* what was left of a rebuild that had ended */
+	/* Remove any files that a finished rebuild has left in DIR.rebuild. */
 	if (rc == MTM_EXIT_OK && r->step == NULL && !keep_forget(r))
 		rc = MTM_EXIT_CONFIG;
-	/* the server may have been started again since it was stopped */
+
+	/*
+	 * Repeat the initial checks as long as the node file exists, because the server may have been
+	 * started again since an earlier run stopped it.
+	 */
 	if (rc == MTM_EXIT_OK && (r->step == NULL || (strcmp(r->step, "clear") == 0 && access(identity_path(r), F_OK) == 0)))
 		rc = begin(r, &p);
 	else if (rc == MTM_EXIT_OK)
@@ -691,7 +741,7 @@ prepare_as_owner(void *arg)
 			rc = write_conf(r, "settings");
 		}
 	}
-	/* also what an interrupted copy has left */
+	/* In the "copy" step, this also cleans up after the interrupted copy. */
 	if (rc == MTM_EXIT_OK && strcmp(r->step, "settings") != 0)
 		rc = clear(r, &p);
 	PQfinish(p.conn);
@@ -707,13 +757,16 @@ make_directory(const struct rebuild *r, const char *path)
 		hint("Progress is recorded next to the data directory. Create %s and %s, owned by the server's user.", r->kept, r->s.side);
 		return MTM_EXIT_CONFIG;
 	}
-	/* an interrupted command may have created it */
+	/* Set the owner even if the directory exists, since an interrupted run may have just created it. */
 	if (directory_is_empty(path) && geteuid() == 0 && lchown(path, r->s.owner, (gid_t) -1) != 0)
 		return fail(MTM_EXIT_CONFIG, "could not change the owner of %s: %s", path, strerror(errno));
 	return MTM_EXIT_OK;
 }
 
-/* The steps of "mtm node add", in a directory that is there, for a server with settings of its own */
+/*
+ * Copies the source and joins the cluster.  This is like "mtm node add", except that the directory
+ * already exists and the server has its own settings.
+ */
 static enum mtm_exit
 make_node(struct rebuild *r, const struct primary *p)
 {
@@ -760,7 +813,11 @@ copy_as_owner(void *arg)
 	process_block_signals();
 	if (primary_is_busy(&p))
 		PQclear(connection_result(p.conn, STANDBY_ANSWER_MS));
-	/* where nothing is known nothing is undone: the next command finds out */
+
+	/*
+	 * If the connection is unusable, we cannot know whether the node has joined.  Undo nothing, and let
+	 * the next run find out.
+	 */
 	if (PQtransactionStatus(p.conn) != PQTRANS_IDLE)
 		rc = rc != MTM_EXIT_OK ? rc : fail(MTM_EXIT_CONNECT, "the connection to node %d was lost", p.node_id);
 	else if (rc == MTM_EXIT_OK || has_joined(r, &p))
@@ -802,9 +859,9 @@ copy(struct rebuild *r)
 	return rc == MTM_EXIT_OK ? (enum mtm_exit) standby_as_owner(r->inv, &r->s, copy_as_owner, r) : rc;
 }
 
-/* ---- settings ---- */
+/* ---- the "settings" step ---- */
 
-/* Gives a learner its vote as soon as it is in contact again */
+/* Waits until the node is online.  If it is still a learner, makes it a voter as soon as it has reconnected. */
 static enum mtm_exit
 wait_until_online(const struct rebuild *r, const struct primary *p)
 {
@@ -825,17 +882,20 @@ wait_until_online(const struct rebuild *r, const struct primary *p)
 				standby_log(&r->s), file_tail(standby_log(&r->s), 5));
 }
 
-/* Is it one of Debian's, started as Debian does it?  Then the system is to know that it runs. */
+/*
+ * Was the server started by Debian's tools, and can we use them?  If so, we must start it that way
+ * again, so that systemd knows that it is running.
+ */
 static bool
 is_debians(const struct rebuild *r, struct debian_server *d)
 {
-	/* the second is how "mtm node add" starts one */
+	/* The first form of the options comes from pg_ctlcluster, the second from "mtm node add". */
 	return geteuid() == 0 && r->options != NULL && debian_find(r->s.dir, d) &&
 		(strcmp(r->options, text_format("\"-c\" \"config_file=%s/postgresql.conf\"", d->conf)) == 0 ||
 		 strcmp(r->options, text_format("\"-D\" \"%s\"", d->conf)) == 0);
 }
 
-/* The server of the copy ends, and the node's own files come back */
+/* Stops the server that runs on the copy, and restores the node's own configuration files */
 static int
 restore_as_owner(void *arg)
 {
@@ -852,7 +912,7 @@ restore_as_owner(void *arg)
 		return MTM_EXIT_CONFIG;
 	r->restored = true;
 	rc = write_conf(r, r->step);
-	/* the files may have been edited since the first check */
+	/* Check again that the server can start, because the files may have been edited since the first check. */
 	return rc == MTM_EXIT_OK ? keep_check_start(r) : rc;
 }
 
@@ -892,13 +952,16 @@ finish_as_owner(void *arg)
 	return rc;
 }
 
-/* The last step: from here on, the command cannot be resumed */
+/* Removes the saved progress and files.  From here on, the command cannot be resumed. */
 static int
 forget_as_owner(void *arg)
 {
 	const struct rebuild *r = arg;
 
-	/* first: with it, the next command would put back what is left of the settings */
+	/*
+	 * Remove rebuild.conf first.  If we were interrupted while it still existed, the next run would
+	 * restore an incomplete set of configuration files.
+	 */
 	if (unlink(conf_path(r)) != 0)
 		return fail(MTM_EXIT_CONFIG, "could not remove %s: %s", conf_path(r), strerror(errno));
 	return keep_forget(r) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
@@ -911,7 +974,10 @@ settle(struct rebuild *r)
 	struct server_state state;
 	enum mtm_exit rc = MTM_EXIT_OK;
 
-	/* A resumed command leaves a possible voter running, unless it has to give it an archive */
+	/*
+	 * If an earlier run has restarted the server, it may be a voter by now.  Leave it running, unless we
+	 * must apply --archive-command.
+	 */
 	server_inspect(r->s.dir, &state);
 	if (r->options != NULL && (!r->restarted || state.postmaster == 0 || state.stopping || r->s.archive_command != NULL))
 	{
@@ -937,7 +1003,7 @@ run_node_rebuild(const struct invocation *inv)
 	struct rebuild r = {.inv = inv};
 	enum mtm_exit rc;
 
-	/* The copy step checks these too, but by then the old data is gone. */
+	/* Check the options now.  The "copy" step does so too, but by then the old data is gone. */
 	rc = standby_check_options(inv, &r.s, &r.timeout_s);
 	if (rc == MTM_EXIT_OK)
 		rc = standby_locate(inv, &r.s);
@@ -957,13 +1023,13 @@ run_node_rebuild(const struct invocation *inv)
 	r.s.archive_command = option_text(inv, OPT_ARCHIVE_COMMAND, NULL);
 	r.kept = text_format("%s.rebuild", r.s.dir);
 	rc = make_directory(&r, r.kept);
-	/* on a new machine there is no data directory yet */
+	/* Lock DIR.rebuild, because on a new machine the data directory does not exist yet. */
 	if (rc == MTM_EXIT_OK)
 		rc = directory_lock(r.kept);
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	rc = read_conf(&r);
-	/* what the work does as the server's user, it tells by the file */
+	/* This may run in a child process, so read its results back from rebuild.conf. */
 	if (rc == MTM_EXIT_OK)
 		rc = standby_as_owner(inv, &r.s, prepare_as_owner, &r);
 	if (rc == MTM_EXIT_OK)
@@ -980,7 +1046,7 @@ run_node_rebuild(const struct invocation *inv)
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK)
 		rc = (enum mtm_exit) process_as_user(r.s.owner, forget_as_owner, &r);
-	/* only when it is empty */
+	/* This succeeds only if the directory is empty. */
 	(void) rmdir(r.kept);
 	if (rc != MTM_EXIT_OK && access(conf_path(&r), F_OK) == 0)
 		hint("Run the same command again to resume.");
