@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * conf_text.c
- *		The text of postgresql.conf and postgresql.auto.conf.
+ *		Parses and edits postgresql.conf and postgresql.auto.conf.
  *
- *-------------------------------------------------------------------------
  */
 #include "conf_text.h"
 
@@ -17,7 +16,7 @@
 
 #define BLOCK_BEGIN "# BEGIN mtm (what \"mtm\" has set for this machine)"
 #define BLOCK_END "# END mtm"
-/* of earlier releases, in postgresql.auto.conf */
+/* Comment that earlier releases wrote to postgresql.auto.conf */
 #define OLD_MARK "# Written by \"mtm standby\""
 
 #define BLANKS " \t"
@@ -55,7 +54,7 @@ is_blank_or_comment(const char *rest)
 	return *rest == '\0' || *rest == '#';
 }
 
-/* NULL unless the text is one quoted string */
+/* Returns the contents of a quoted string, or NULL if it is unterminated or followed by more than a comment */
 static const char *
 unquoted(const char *text)
 {
@@ -122,7 +121,7 @@ conf_is_one_of(const char *name, const char *const *names)
 	return false;
 }
 
-/* What a line sets; "": nothing */
+/* Returns the name of the setting that a line assigns, or "" if there is none */
 static const char *
 name_in(const char *line)
 {
@@ -158,7 +157,7 @@ conf_without(const char *text, const char *const *names)
 	return rest.len > 0 ? rest.data : "";
 }
 
-/* Does one of the lines set that? */
+/* Does one of the lines assign the named setting? */
 static bool
 sets(const char *lines, const char *name)
 {

@@ -1,42 +1,56 @@
 /*-------------------------------------------------------------------------
  *
  * conf_text.h
- *		The text of postgresql.conf and postgresql.auto.conf.
+ *		Parses and edits postgresql.conf and postgresql.auto.conf.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef CONF_TEXT_H
 #define CONF_TEXT_H
 
 #include <stdbool.h>
 
-/* In quotes, as a value there */
+/* Quotes and escapes a value for a configuration file */
 extern const char *conf_quoted(const char *value);
-/* A line, with its end */
+
+/* Returns the line "name = 'value'", including the newline */
 extern const char *conf_setting(const char *name, const char *value);
+
 /*
- * Splits NAME=VALUE.  A value that is written as in postgresql.conf loses its quotes, escapes and comment; any other is taken
- * literally.  *name is NULL if the text has another form.  Returns false for a literal value that begins with a quote.
+ * Splits NAME=VALUE.  If the value is written as in postgresql.conf, its quotes, escapes and comment are
+ * removed; any other value is taken literally.  *name is NULL if the text has another form.  Returns
+ * false if the value begins with a quote but is not a valid quoted string.
  */
 extern bool conf_parse(const char *text, const char **name, const char **value);
+
 /* Would a node with this setting start without our library, and so accept writes without replicating them? */
 extern bool conf_drops_library(const char *name, const char *value);
-/* names: ends with NULL; case does not matter */
+
+/* Is the name in the NULL-terminated array?  The comparison ignores case. */
 extern bool conf_is_one_of(const char *name, const char *const *names);
-/* Without the lines that set one of them */
+
+/* Returns the text without the lines that assign one of the named settings */
 extern const char *conf_without(const char *text, const char *const *names);
+
 /*
- * With these settings in a marked block at its end, in place of an earlier one.  Other
- * lines that set the same become comments: programs that edit the file take the first.
+ * Returns the text with "lines" in a marked block at its end, which replaces any earlier block.  Other
+ * assignments to the same settings are commented out, because programs that edit the file use the first
+ * one they find.
  */
 extern const char *conf_with_block(const char *text, const char *lines);
-/* file_write() that leaves the file's mode */
+
+/* Like file_write(), but preserves the file's permissions */
 extern bool conf_rewrite(const char *path, const char *text);
-/* Puts lines at the top of a file, unless it has them */
+
+/* Inserts lines at the top of a file, unless it already contains them */
 extern bool file_prepend(const char *path, const char *lines);
-/* What "postgres -C" has answered: the last line, as warnings may come before it */
+
+/* Returns the last line of the output of "postgres -C".  That is the value; warnings may precede it. */
 extern const char *conf_answer(const char *output);
-/* The value that the server would start with, given that command line.  NULL: the configuration is invalid, as *error explains. */
+
+/*
+ * Returns the value that a setting would have if the server were started with these command-line
+ * options.  If the configuration is invalid, returns NULL and sets *error to the server's message.
+ */
 extern const char *conf_ask(const char *pgbin, const char *conf_dir, const char *options, const char *name, const char **error);
 
 #endif							/* CONF_TEXT_H */

@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * debian.c
- *		Servers as Debian's postgresql-common keeps them.
+ *		Support for servers that are managed by Debian's postgresql-common.
  *
- *-------------------------------------------------------------------------
  */
 #include "debian.h"
 
@@ -41,7 +40,7 @@ debian_find(const char *data_dir, struct debian_server *d)
 	{
 		char		column[4][4096];
 
-		/* version, name, port, status, owner, data directory */
+		/* The columns are version, name, port, status, owner and data directory. */
 		if (sscanf(line, "%4095s %4095s %*s %*s %*s %4095s", column[0], column[1], column[2]) == 3 && realpath(column[2], column[3]) && strcmp(column[3], data_dir) == 0)
 		{
 			fill(d, text_copy(column[0]), text_copy(column[1]));
@@ -73,7 +72,7 @@ debian_free_name(const char *data_dir, const char *pgbin, int major, int port, c
 		*why = "the server's user may not write to " LOG_ROOT;
 	if (*why != NULL)
 		return NULL;
-	/* a dash has a meaning in the names of systemd's units */
+	/* Keep only letters and digits.  A dash, in particular, has a special meaning in systemd unit names. */
 	for (char *p = name; *p != '\0'; p++)
 		*p = isalnum((unsigned char) *p) ? *p : '_';
 	for (int i = 2; access(text_format("%s/%s", root, found), F_OK) == 0; i++)
@@ -90,7 +89,10 @@ debian_adopt(const char *data_dir, const char *side, const char *name, int major
 		"--createclusterconf", defaults, "--start-conf", "auto", version, name, NULL};
 	const char *output;
 
-	/* not the site's for new servers: the settings are another server's already */
+	/*
+	 * Bypass the site's createcluster.conf.  Its defaults are for new servers, and this one has its
+	 * source's settings.
+	 */
 	if (!file_write(defaults, "cluster_name = '%v/%c'\nadd_include_dir = 'conf.d'\n", 0600))
 		return MTM_EXIT_CONFIG;
 	if (process_capture(argv, &output) != 0)
@@ -117,13 +119,16 @@ debian_places(const char *conf, const char *data_dir)
 bool
 debian_forget(const struct debian_server *d)
 {
-	/* what pg_createcluster makes; without the last one, Debian's tools ignore the directory */
+	/*
+	 * The files that pg_createcluster creates.  postgresql.conf is removed last, because Debian's tools
+	 * ignore a directory without it.
+	 */
 	static const char *const made[] = {"environment", "pg_ctl.conf", "start.conf", "pg_hba.conf", "pg_ident.conf", "postgresql.conf", NULL};
 
 	for (const char *const *name = made; *name != NULL; name++)
 		if (!path_remove(text_format("%s/%s", d->conf, *name)))
 			return false;
-	(void) rmdir(text_format("%s/conf.d", d->conf));	/* if it is empty */
+	(void) rmdir(text_format("%s/conf.d", d->conf));	/* succeeds only if it is empty */
 	directory_retire(d->conf);
 	if (unlink(d->log) != 0 && errno != ENOENT)
 		warning("%s could not be removed: %s", d->log, strerror(errno));
@@ -179,7 +184,7 @@ server_setting(const char *data_dir, const char *name)
 			size_t		len = strcspn(++p, "\"");
 
 			argv[n++] = text_format("%.*s", (int) len, p);
-			/* relative to wherever the server was started */
+			/* Drop a relative -D, because we do not know from which directory the server was started. */
 			if (strcmp(argv[n - 2], "-D") == 0 && *p != '/')
 				n -= 2;
 			p += len + (p[len] == '"');

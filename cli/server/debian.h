@@ -1,14 +1,12 @@
 /*-------------------------------------------------------------------------
  *
  * debian.h
- *		Servers as Debian's postgresql-common keeps them.
+ *		Support for servers that are managed by Debian's postgresql-common.
  *
- * Their configuration is in /etc/postgresql/VERSION/NAME, their log in
- * /var/log/postgresql; pg_lsclusters lists them, and the system starts them.
- * That package's own programs are asked, so nothing here depends on how it
- * finds its files.
+ * Such a server has its configuration in /etc/postgresql/VERSION/NAME and its log in
+ * /var/log/postgresql.  pg_lsclusters lists it, and the system starts it at boot.  We call the package's
+ * own programs, so that we need not know how it locates its files.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef DEBIAN_H
 #define DEBIAN_H
@@ -25,30 +23,39 @@ struct debian_server
 	const char *log;
 };
 
-/* The one with that data directory; false: Debian knows none */
+/* Finds the server that uses the data directory.  Returns false if postgresql-common knows of none. */
 extern bool debian_find(const char *data_dir, struct debian_server *d);
+
 /*
- * A name under which this user can make the server with these programs one of
- * Debian's; NULL: it cannot be one, and *why tells the reason, if Debian's package is there
+ * Returns an unused name under which the current user can register the server with postgresql-common, or
+ * NULL if that is impossible.  In that case *why gives the reason.  It is NULL if the package is not
+ * installed or pgbin is not Debian's.
  */
 extern const char *debian_free_name(const char *data_dir, const char *pgbin, int major, int port, const char **why);
-/* Takes over a data directory with its configuration in it, which moves to /etc */
+
+/* Registers a data directory with postgresql-common, which moves its configuration files to /etc */
 extern enum mtm_exit debian_adopt(const char *data_dir, const char *side, const char *name, int major, int port,
 								  struct debian_server *d);
-/* What Debian puts into the postgresql.conf of a server, as lines of it; conf is its directory */
+
+/*
+ * Returns the postgresql.conf lines in which Debian sets a server's paths and name.  "conf" is that
+ * file's directory.
+ */
 extern const char *debian_places(const char *conf, const char *data_dir);
-/* Removes what is not in the data directory; false: some of it is left */
+
+/* Removes the server's files outside its data directory.  Returns false if a configuration file remains. */
 extern bool debian_forget(const struct debian_server *d);
-/* Root only: has systemd look at the list of servers again */
+
+/* Makes systemd reload its list of servers.  Does nothing unless we are root. */
 extern void debian_tell_system(void);
 
-/* Returns the exit code of pg_ctlcluster, which goes through systemd where that runs */
+/* Starts the server with pg_ctlcluster, which uses systemd if that is running.  Returns the exit code. */
 extern int	debian_start(const struct debian_server *d);
 
 /*
- * A setting of the server in data_dir, whose configuration may lie elsewhere
- * (Debian): its last command line says where, or the system's list of servers.  NULL: it was
- * never started, and its configuration is not to be found.
+ * Returns a setting of the server in data_dir, which need not be running.  The configuration may be in
+ * another directory, as on Debian; we find it from postmaster.opts or else from pg_lsclusters.  Returns
+ * NULL if it cannot be found or is invalid.
  */
 extern const char *server_setting(const char *data_dir, const char *name);
 

@@ -1,15 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * hba_file.c
- *		A managed block in a server's pg_hba.conf.
+ *		Maintains a marked block of entries in a server's pg_hba.conf.
  *
- * The block is the first thing in the file, because the first line that fits
- * decides: a role gets in as its lines say and in no other way, whatever
- * comes below.  The file is read and written by the server itself, so it may be
- * on another machine; it is replaced as a whole, and put back when the server finds
- * an error in it.
+ * The block is at the top of the file, because the first matching entry wins: the entries below it
+ * cannot change how our roles log in.  The server itself reads and writes the file for us, so it may be
+ * on another machine.  We replace the file as a whole, and restore the old one if the server finds an
+ * error in the new.
  *
- *-------------------------------------------------------------------------
  */
 #include "server_sql.h"
 
@@ -38,8 +36,8 @@ add_line(struct text_buffer *to, const char *line, size_t len, const char *end)
 }
 
 /*
- * The file's text with new_lines in place of the role's.  People edit it: its lines may
- * end in CR LF, the last one in nothing.
+ * Returns the text with the owner's entries in the block replaced by new_lines.  The file may have been
+ * edited by hand, so we allow for CR LF line endings and for a last line without a newline.
  */
 const char *
 hba_text_edit(const char *text, const struct hba_block *marks, const char *owner, const char *new_lines)
@@ -83,7 +81,7 @@ hba_text_edit(const char *text, const struct hba_block *marks, const char *owner
 	return all.data;
 }
 
-/* The lines between the marks of the nodes' block; "" without one */
+/* Returns the lines between the markers of the nodes' block, or "" if there is no such block */
 static const char *
 node_rules(const char *text)
 {
@@ -99,7 +97,7 @@ hba_text_admit(const char *text, const char *lines)
 	for (size_t len, next; *lines != '\0'; lines += next)
 	{
 		next = text_line(lines, &len);
-		/* no line names that owner, so none is removed */
+		/* No line can contain the owner "\n", so this only adds a line and removes none. */
 		if (strstr(node_rules(text), text_format("%.*s", (int) len, lines)) == NULL)
 			text = hba_text_edit(text, &hba_nodes_block, "\n", text_format("%.*s\n", (int) len, lines));
 	}
@@ -124,9 +122,9 @@ hba_text_admit_like(const char *text, const char *other)
 }
 
 /*
- * Replaces the file on the server's machine, not a symbolic link to it.  cp -p
- * first: the new file gets the mode of the old one before its text.  base64,
- * because COPY would escape tabs and backslashes.
+ * Replaces the file on the server's machine.  If it is a symbolic link, its target is replaced.  "cp -p"
+ * gives the temporary file the permissions of the old one before we write to it.  The text is sent as
+ * base64, because COPY would escape tabs and backslashes.
  */
 static enum mtm_exit
 replace_file(const struct server *s, const char *hba_file, const char *text)

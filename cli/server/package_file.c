@@ -1,11 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * package_file.c
- *		Configuration files as Debian's packages bring them.
+ *		Detects whether a Debian package's configuration file has been modified.
  *
- * dpkg keeps the MD5 sum of each, to know at an upgrade whether somebody has changed it.
+ * dpkg stores the MD5 sum of each such file, so that it can detect local changes during an upgrade.
  *
- *-------------------------------------------------------------------------
  */
 #include "package_file.h"
 

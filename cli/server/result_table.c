@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * result_table.c
- *		What a server answered, as a table to print.
+ *		Converts a query result to a table for printing.
  *
- *-------------------------------------------------------------------------
  */
 #include "result_table.h"
 
@@ -12,7 +11,7 @@
 #include "../base/text.h"
 #include "connection.h"
 
-/* Oids of built-in types, fixed for ever (pg_type.dat) */
+/* OIDs of built-in types, which never change (see pg_type.dat) */
 enum
 {
 	OID_BOOL = 16,
@@ -44,7 +43,7 @@ result_cell(const PGresult *result, int row, int column)
 		case OID_NUMERIC:
 		case OID_FLOAT4:
 		case OID_FLOAT8:
-			/* NaN and Infinity are no numbers in JSON */
+			/* JSON has no numbers for NaN and Infinity, so they are printed as text. */
 			if (strspn(value, "-+.eE0123456789") == strlen(value))
 				return cell_raw(text_copy(value));
 			return cell_text(text_copy(value));

@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * result_table.h
- *		What a server answered, as a table to print.
+ *		Converts a query result to a table for printing.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef RESULT_TABLE_H
 #define RESULT_TABLE_H
@@ -12,7 +11,10 @@
 
 #include "../base/table.h"
 
-/* With its columns' names; connection strings without their passwords */
+/*
+ * Returns a table with the result's column names and rows.  Passwords are removed from a column named
+ * "conninfo".
+ */
 extern struct table *result_table(const PGresult *result);
 
 #endif							/* RESULT_TABLE_H */

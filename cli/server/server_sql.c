@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * server_sql.c
- *		SQL on one of several servers; errors are printed with its name.
+ *		Runs SQL on one of several servers, and prints errors with that server's name.
  *
- *-------------------------------------------------------------------------
  */
 #include "server_sql.h"
 

@@ -1,15 +1,14 @@
 /*-------------------------------------------------------------------------
  *
  * server_start.c
- *		Starts a PostgreSQL server with pg_ctl, from whatever state it is in.
+ *		Starts a PostgreSQL server with pg_ctl, whatever state it is in.
  *
- * A server that is there need not stay: a command that was interrupted a moment ago may
- * have left it on its way up or down.  So only one that lets clients in counts as running.
+ * The existence of a postmaster is not enough, because a command that was just interrupted may have left
+ * it starting or shutting down.  A server counts as running only if it accepts connections.
  *
- * pg_ctl has a session of its own.  At the terminal it would answer an interrupt by
- * shutting the server down, and end before the server has.
+ * pg_ctl runs in a separate process session.  Otherwise it would react to Ctrl-C by shutting the server
+ * down, and exit before the shutdown is complete.
  *
- *-------------------------------------------------------------------------
  */
 #include "server_start.h"
 
@@ -24,7 +23,7 @@
 #define LOOK_MS 20
 #define KILL_MS 10000
 
-/* Until it is neither starting nor stopping; false: not in time, or we were interrupted */
+/* Waits until the server is neither starting nor stopping.  Returns false after a timeout or a signal. */
 static bool
 wait_until_up_or_down(const struct server_start *s, struct server_state *state)
 {
@@ -73,7 +72,7 @@ server_start_begin(struct server_start *s)
 	s->was_running = state.postmaster != 0;
 	if (s->was_running)
 		return MTM_EXIT_OK;
-	/* left over when only the postmaster was killed: the server would refuse to start */
+	/* If only the postmaster was killed, its remaining children would prevent a new one from starting. */
 	if (state.processes > 0 && !server_signal(s->data_dir, SIGKILL, KILL_MS))
 		return fail(MTM_EXIT_TIMEOUT, "old processes of %s did not exit", s->name);
 	server_forget_zombie(s->data_dir);
@@ -91,7 +90,10 @@ server_start_wait(const struct server_start *s)
 		return MTM_EXIT_OK;
 	while (!process_ended(s->pg_ctl, &code))
 	{
-		/* not before the server can be found: whoever undoes our work has to end it */
+		/*
+		 * After a signal, kill pg_ctl, but not before the postmaster exists.  The code that cleans up
+		 * after us must be able to find the server and stop it.
+		 */
 		if (process_interrupted)
 			server_inspect(s->data_dir, &state);
 		if (state.postmaster != 0)
@@ -100,7 +102,7 @@ server_start_wait(const struct server_start *s)
 	}
 	if (code == 0)
 		return MTM_EXIT_OK;
-	/* somebody else's may have come first */
+	/* pg_ctl also fails if another process started the server just before we did. */
 	if (wait_until_up_or_down(s, &state) && state.postmaster != 0)
 		return MTM_EXIT_OK;
 	if (state.postmaster != 0 && process_interrupted)

@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * server_start.h
- *		Starts a PostgreSQL server with pg_ctl, from whatever state it is in.
+ *		Starts a PostgreSQL server with pg_ctl, whatever state it is in.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef SERVER_START_H
 #define SERVER_START_H
@@ -19,9 +18,9 @@ struct server_start
 	const char *name;			/* for messages: "the server of node 2" */
 	const char *pgbin;
 	const char *data_dir;
-	const char *conf_dir;		/* where its postgresql.conf is */
+	const char *conf_dir;		/* directory of its postgresql.conf */
 	const char *log;
-	const char *options;		/* of its command line; NULL: none */
+	const char *options;		/* command-line options for postgres, or NULL */
 	int			timeout_s;
 
 	/* set by server_start_begin() */
@@ -30,12 +29,15 @@ struct server_start
 	int64_t		deadline;
 };
 
-/* In two steps, so that several servers start side by side.  An error was printed unless OK. */
+/*
+ * Launches pg_ctl unless the server is already running; call server_start_wait() afterwards.  The two
+ * steps allow several servers to start in parallel.  Prints an error on failure.
+ */
 extern enum mtm_exit server_start_begin(struct server_start *s);
 
 /*
- * Until it lets clients in.  MTM_EXIT_CONFIG: it did not start, and its log tells why.
- * After an interrupt it goes on starting.
+ * Waits until the server accepts connections.  Returns MTM_EXIT_CONFIG if it failed to start, in which
+ * case its log has the reason.  If we are interrupted by a signal, the server continues to start.
  */
 extern enum mtm_exit server_start_wait(const struct server_start *s);
 
