@@ -1,15 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * standby_configure.c
- *		The settings of a copy: what the primary has, but for what belongs to
- *		the machine.
+ *		Configures a copy of a server: it gets the primary's settings, except for those that are
+ *		specific to a machine.
  *
- * Where it listens stands in a marked block at the end of postgresql.conf, and
- * whom it follows in postgresql.auto.conf, as pg_basebackup -R has it.  What names
- * the place of a configuration file stands in neither: Debian's pg_createcluster
- * moves those.
+ * The port and listen addresses go into a marked block at the end of postgresql.conf.  The connection to
+ * the primary goes into postgresql.auto.conf, as with pg_basebackup -R.  The locations of configuration
+ * files are written to neither place, because Debian's pg_createcluster moves those files.
  *
- *-------------------------------------------------------------------------
  */
 #include "standby.h"
 
@@ -35,13 +33,13 @@
 #include "archive.h"
 #include "standby_options.h"
 
-/* Those of the machine, for which the copy has values of its own */
+/* Machine-specific settings, for which the copy has its own values */
 static const char *const places[] = {
 	"port", "listen_addresses", "unix_socket_directories", "cluster_name", "external_pid_file",
 	"data_directory", "config_file", "hba_file", "ident_file", NULL
 };
 
-/* Those that make a server a standby */
+/* Settings that control how a standby follows its primary */
 static const char *const following[] = {
 	"hot_standby", "primary_conninfo", "primary_slot_name", "restore_command", "recovery_target_timeline",
 	"recovery_target", "recovery_target_lsn", "recovery_target_name", "recovery_target_time", "recovery_target_xid",
@@ -49,8 +47,8 @@ static const char *const following[] = {
 };
 
 /*
- * What the primary once recovered with: a copy would stop where it did or stay behind, or
- * remove what it has yet to read.  Name and the value without effect
+ * Settings that may remain from an earlier recovery of the primary, each with its neutral value.  They
+ * could make the copy stop at an old target, lag behind, or remove archived WAL that it still needs.
  */
 static const char *const recovering[][2] = {
 	{"recovery_target", ""}, {"recovery_target_lsn", ""}, {"recovery_target_name", ""}, {"recovery_target_time", ""},
@@ -58,18 +56,21 @@ static const char *const recovering[][2] = {
 	{"recovery_end_command", ""}
 };
 
-/* A standby does not start with lower values than its primary */
+/* Settings that must be at least as high on a standby as on its primary, or it will not start */
 static const char *const capacities[] = {
 	"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions",
 	"max_locks_per_transaction", NULL
 };
 
-/* The primary's for as long as it is copied */
+/* Settings that we change on the primary only for the duration of the copy */
 static const char *const passing[] = {"max_slot_wal_keep_size", NULL};
 
-/* ---- a configuration that was not copied ---- */
+/* ---- supplying configuration files that were not copied ---- */
 
-/* A file of the primary's machine may be there on this one, too, and be meant so */
+/*
+ * Can the primary's value be used on this machine?  A port must be free.  A file that exists here too is
+ * assumed to be intended, but an absolute log_directory is never used.
+ */
 static bool
 is_usable_here(const char *name, const char *value)
 {
@@ -82,7 +83,10 @@ is_usable_here(const char *name, const char *value)
 	return value[0] != '/' || access(value, R_OK) == 0;
 }
 
-/* Which belong to the machine only when what they name is not here */
+/*
+ * Does the setting name a file or a port?  Such a setting is copied only if is_usable_here() accepts its
+ * value.
+ */
 static bool
 names_a_resource(const char *name)
 {
@@ -91,9 +95,9 @@ names_a_resource(const char *name)
 }
 
 /*
- * The primary's settings, from all of its files; those of ALTER SYSTEM come with the
- * copy.  What is not in effect there for want of a restart is not taken.  NULL: an error
- * was printed.
+ * Returns the text of a postgresql.conf with the settings from all the primary's configuration files.
+ * postgresql.auto.conf is excluded, because it is part of the copy.  If a change is pending a restart,
+ * the running value is used.  Returns NULL after printing an error.
  */
 static const char *
 primary_settings(const struct standby *s, const struct primary *p)
@@ -104,8 +108,12 @@ primary_settings(const struct standby *s, const struct primary *p)
 		" FROM pg_file_settings f LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name)"
 		" WHERE f.name IS NOT NULL AND f.sourcefile !~ '/postgresql[.]auto[.]conf$' ORDER BY lower(f.name), f.seqno DESC)"
 		" SELECT name, value FROM written UNION ALL"
-		/* what is in effect from a file that has changed since; and what must be as on the primary, also where it is
-		 * the default there, or stands in its command line */
+
+		/*
+		 * Add settings that are still in effect but have been removed from their file.  Also add those
+		 * that must match the primary, even if they have their default there or come from its command
+		 * line.
+		 */
 		" SELECT lower(name), reset_val FROM pg_settings WHERE lower(name) NOT IN (SELECT name FROM written) AND"
 		" (source = 'configuration file' AND sourcefile !~ '/postgresql[.]auto[.]conf$' OR lower(name) IN"
 		" ('max_connections', 'max_worker_processes', 'max_wal_senders', 'max_prepared_transactions',"
@@ -145,7 +153,7 @@ primary_settings(const struct standby *s, const struct primary *p)
 	PQclear(result);
 	if (!ssl_here)
 	{
-		/* it would not start with the one and without the other */
+		/* The server would not start with ssl enabled but without its certificate or key. */
 		left_out = text_format("%s, ssl", left_out);
 		text_add(&text, "ssl = off\n", strlen("ssl = off\n"));
 	}
@@ -154,7 +162,7 @@ primary_settings(const struct standby *s, const struct primary *p)
 	return text.len > 0 ? text.data : "";
 }
 
-/* A copied postgresql.conf may include files that only the primary's machine has */
+/* Is the copied postgresql.conf valid here?  It may include files that exist only on the primary's machine. */
 static bool
 is_accepted(const struct standby *s)
 {
@@ -167,9 +175,9 @@ is_accepted(const struct standby *s)
 }
 
 /*
- * Where the primary's configuration lies outside of its data directory
- * (Debian), the copy has none: it gets the primary's settings, but for those that
- * belong to the machine, and its rules of access.
+ * Creates the configuration files that the copy lacks.  That happens if the primary keeps them outside
+ * its data directory, as on Debian.  The copy gets the primary's access rules, and its settings except
+ * for the machine-specific ones.
  */
 static enum mtm_exit
 supply_configuration(const struct standby *s, const struct primary *p)
@@ -177,7 +185,7 @@ supply_configuration(const struct standby *s, const struct primary *p)
 	const struct
 	{
 		const char *name;
-		const char *file;		/* the primary's; NULL: settings */
+		const char *file;		/* SQL for its path on the primary; NULL for postgresql.conf */
 	}			files[] = {
 		{"postgresql.conf", NULL},
 		{"pg_hba.conf", "current_setting('hba_file')"},
@@ -245,7 +253,10 @@ adapt_http_address(const struct standby *s, const struct primary *p)
 	return copy_set_setting(s, name, here);
 }
 
-/* The port may be in use, as when the source is on the same machine.  A standard cluster then chooses another. */
+/*
+ * Checks whether the HTTP port is in use, as it is when the source runs on the same machine.  In a
+ * standard cluster we then choose another port; otherwise we only warn.
+ */
 static bool
 check_http_port(const struct standby *s, const struct primary *p)
 {
@@ -263,7 +274,10 @@ check_http_port(const struct standby *s, const struct primary *p)
 	return true;
 }
 
-/* Under "mtm node run", the source's values may not work on this machine: its certificate, for example. */
+/*
+ * Under "mtm node run", appends this node's own settings to those copied from the source.  The source's
+ * values, such as its certificate, may not work on this machine.
+ */
 static bool
 use_own_settings(const struct standby *s)
 {
@@ -273,7 +287,10 @@ use_own_settings(const struct standby *s)
 	return own == NULL || !path_exists(copied) || file_append(copied, own);
 }
 
-/* The files may have been edited since the primary was started */
+/*
+ * Raises the settings in capacities[] to the primary's running values.  Its files may have been edited
+ * since it was started.
+ */
 static bool
 raise_capacities(const struct standby *s, const struct primary *p)
 {
@@ -293,11 +310,14 @@ raise_capacities(const struct standby *s, const struct primary *p)
 	return true;
 }
 
-/* ---- a configuration that Debian has for the directory ---- */
+/* ---- replacing an existing Debian configuration of the directory ---- */
 
 static const char *const conf_files[] = {"postgresql.conf", "pg_hba.conf", "pg_ident.conf", "conf.d", NULL};
 
-/* A standby does not start with less than its primary, and a node is none without its library */
+/*
+ * Can the existing configuration run a copy of the primary?  A standby does not start if a setting in
+ * capacities[] is lower than on the primary, and a node needs the same preloaded libraries.
+ */
 static bool
 is_enough(const struct standby *s, const struct primary *p)
 {
@@ -316,7 +336,10 @@ is_enough(const struct standby *s, const struct primary *p)
 	return true;
 }
 
-/* Put aside, or back */
+/*
+ * Renames the configuration files by adding the suffix s->put_aside, or renames them back if "aside" is
+ * false
+ */
 static bool
 move_files(const struct standby *s, bool aside)
 {
@@ -358,17 +381,17 @@ standby_renew_configuration(struct standby *s, const struct primary *p)
 	text = rc == MTM_EXIT_OK ? file_read(path, false) : NULL;
 	if (text == NULL)
 		return rc == MTM_EXIT_OK ? MTM_EXIT_CONFIG : rc;
-	/* pg_lsclusters reads it for everybody */
+	/* The file must be world-readable, because any user can run pg_lsclusters. */
 	text = text_format("%sinclude_dir = 'conf.d'\n%s", text, debian_places(s->conf, s->dir));
 	return file_write(path, text, 0644) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 
-/* ---- who gets in ---- */
+/* ---- access rules ---- */
 
 /*
- * The primary's rules of access are the standby's, too, and may let the role that
- * mtm logs in as in from elsewhere only.  On our socket the server's user and
- * root are that role.
+ * Lets mtm log in to the standby through its Unix socket.  The standby inherits the primary's access
+ * rules, which may admit our role only from other machines.  We add a peer rule that maps the server's
+ * OS user and root to that role.
  */
 static enum mtm_exit
 add_local_hba_rule(const struct standby *s)
@@ -387,9 +410,9 @@ add_local_hba_rule(const struct standby *s)
 	return MTM_EXIT_OK;
 }
 
-/* ---- settings of its own ---- */
+/* ---- the copy's own settings ---- */
 
-/* Whom it follows: over whatever came with the copy */
+/* Writes the settings for following the primary to postgresql.auto.conf, replacing any that were copied */
 static bool
 write_primary_conninfo(const struct standby *s, const struct primary *p)
 {
@@ -410,7 +433,10 @@ write_primary_conninfo(const struct standby *s, const struct primary *p)
 	return file_write(path, text, 0600) && copy_use_certificate(s);
 }
 
-/* Over those in a postgresql.conf that was copied, too */
+/*
+ * Neutralizes the settings in recovering[].  Using postgresql.auto.conf also overrides a copied
+ * postgresql.conf.
+ */
 static bool
 reset_recovery(const struct standby *s)
 {
@@ -418,7 +444,7 @@ reset_recovery(const struct standby *s)
 	{
 		const char *value = standby_setting(s, recovering[i][0]);
 
-		/* one that cleans up an archive needs %r; others have nothing to do with it */
+		/* Keep a recovery_end_command without %r, since it cannot be one that cleans up the archive. */
 		if (value != NULL && strcmp(recovering[i][0], "recovery_end_command") == 0 && strstr(value, "%r") == NULL)
 			continue;
 		if (value == NULL || (strcmp(value, recovering[i][1]) != 0 &&
@@ -429,7 +455,7 @@ reset_recovery(const struct standby *s)
 	return true;
 }
 
-/* One that is not here keeps the server from starting */
+/* Turns ssl off if the certificate or key is missing on this machine, because the server would not start */
 static bool
 check_certificate(const struct standby *s)
 {
@@ -440,7 +466,10 @@ check_certificate(const struct standby *s)
 	return file_append(text_format("%s/postgresql.auto.conf", s->dir), conf_setting("ssl", "off"));
 }
 
-/* The server does not start unless it can create every one of its sockets */
+/*
+ * Can the server create a Unix socket in this directory?  It does not start unless it can create all its
+ * sockets.
+ */
 static bool
 can_have_socket(const char *directory, int port)
 {
@@ -457,11 +486,14 @@ can_have_socket(const char *directory, int port)
 	return holder != NULL && kill(atoi(holder), 0) != 0;
 }
 
-/* DIR.mtm, and for a node also the source's directories, where local jobs will look for it */
+/*
+ * Returns the value for unix_socket_directories.  That is DIR.mtm, and for a node also the source's
+ * directories, in which local clients will expect its socket.
+ */
 static const char *
 socket_directories(const struct standby *s, const struct primary *p)
 {
-	/* without those that belong to the source's data directory */
+	/* Skip the directories that are inside the source's data directory or are its DIR.mtm or DIR.run. */
 	static const char sql[] =
 		"SELECT string_agg(DISTINCT d, ',') FROM string_to_table(current_setting('unix_socket_directories'), ',') entry,"
 		" btrim(entry, ' \"') d WHERE d ~ '^/' AND d !~ '[.](mtm|run)$' AND NOT starts_with(d || '/', current_setting('data_directory') || '/')";
@@ -479,7 +511,10 @@ socket_directories(const struct standby *s, const struct primary *p)
 	return list;
 }
 
-/* A node is a standby only while it is copied */
+/*
+ * Returns the server's permanent name.  A new node is only briefly a standby, so it gets "mtm_" for
+ * "standby_".
+ */
 static const char *
 lasting_name(const struct standby *s)
 {
@@ -489,7 +524,11 @@ lasting_name(const struct standby *s)
 		text_format("mtm_%s", s->name + strlen(prefix)) : s->name;
 }
 
-/* Where it is: in a configuration that came with the copy, or over what Debian has */
+/*
+ * Writes the port and listen addresses to postgresql.conf.  If that file was copied from the source,
+ * also sets the socket directories, cluster_name and the PID file.  A Debian configuration keeps its own
+ * values for those.
+ */
 static bool
 write_places(const struct standby *s, const struct primary *p)
 {
@@ -501,7 +540,11 @@ write_places(const struct standby *s, const struct primary *p)
 
 	if (text == NULL)
 		return false;
-	/* no value switches external_pid_file off again: an empty one is an error at each start */
+
+	/*
+	 * external_pid_file cannot be unset once the copied file has set it, because an empty value causes
+	 * an error at every start.  So we point it to a file of our own.
+	 */
 	if (strcmp(s->conf, s->dir) == 0)
 		lines = text_format("%s%s%s%s", lines, conf_setting("unix_socket_directories", socket_directories(s, p)),
 							conf_setting("cluster_name", lasting_name(s)),
@@ -519,7 +562,10 @@ write_places(const struct standby *s, const struct primary *p)
 	return conf_rewrite(path, conf_with_block(text, lines));
 }
 
-/* The server must use its own files, whatever the configuration that was copied says */
+/*
+ * Makes sure that the server uses its own data directory and access rules, whatever the copied
+ * configuration says
+ */
 static enum mtm_exit
 check_files(const struct standby *s)
 {
@@ -551,8 +597,9 @@ check_files(const struct standby *s)
 }
 
 /*
- * Makes the server refuse applications while it is a standby.  Its first start renames the source's
- * node file to copied_from, unless that exists, and the file is removed when the node has joined.
+ * Makes the server refuse applications while it is a standby, by adding a line to the copied node file.
+ * The server's first start renames that file to copied_from, unless one exists already.  copied_from is
+ * removed when the node has joined.
  */
 static bool
 mark_as_future_node(const struct standby *s)
@@ -567,7 +614,7 @@ standby_configure(const struct standby *s, const struct primary *p)
 {
 	enum mtm_exit rc = supply_configuration(s, p);
 
-	/* a former node that rejoins as a standby has a node_host too */
+	/* node_host alone does not identify a future node: a former node that rejoins as a standby has one too. */
 	if (rc == MTM_EXIT_OK && s->node_host != NULL && (s->label != NULL || s->interim_conf) && !mark_as_future_node(s))
 		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK && s->label != NULL && (strcmp(s->conf, s->dir) == 0 || s->put_aside != NULL) &&
@@ -619,9 +666,9 @@ standby_unconfigure(const struct standby *s)
 	return true;
 }
 
-/* ---- the system's list of servers ---- */
+/* ---- starting the server at boot ---- */
 
-/* What starts it after a reboot where Debian's package does not */
+/* Writes a systemd unit for a server that postgresql-common does not manage, and prints how to install it */
 enum mtm_exit
 standby_offer_unit(const struct standby *s)
 {
@@ -651,10 +698,13 @@ standby_offer_unit(const struct standby *s)
 								   s->dir, s->dir, pw ? pw->pw_name : "postgres", s->pgbin, s->dir, standby_log(s),
 								   s->pgbin, s->dir, s->pgbin, s->dir, s->dir);
 
-	/* DIR.run belongs to "mtm node run", which starts the server itself */
+	/*
+	 * Skip this for a Debian server, if the unit exists, or under "mtm node run", which starts the
+	 * server itself.
+	 */
 	if (strcmp(s->conf, s->dir) != 0 || access(path, F_OK) == 0 || path_exists(text_format("%s.run", s->dir)))
 		return MTM_EXIT_OK;
-	/* scripts written for release 1.6 expect a node's unit under the standby's name */
+	/* Also write the unit under the standby's name, where scripts written for release 1.6 expect it. */
 	if (!file_write(path, text, 0644) || (!path_exists(alias) && !file_write(alias, text, 0644)))
 		return MTM_EXIT_CONFIG;
 	progress("to start the server at boot, run as root: cp %s /etc/systemd/system/ && systemctl enable %s",
@@ -687,7 +737,7 @@ standby_register(struct standby *s, const struct primary *p)
 	s->debian = text_format("%s/%s", d.version, d.name);
 	s->conf = d.conf;
 	s->log = d.log;
-	/* Debian moves the rules without the files that they include */
+	/* pg_createcluster moves pg_hba.conf to /etc, but not the files that it includes. */
 	if (includes_copy(s, p) != MTM_EXIT_OK)
 		return MTM_EXIT_CONFIG;
 	progress("%s is registered with postgresql-common as %s %s: its configuration is in %s, and it starts at boot",
@@ -704,7 +754,7 @@ standby_unregister(const struct standby *s)
 
 	if (s->put_aside != NULL)
 		return move_files(s, false);
-	/* taken out of the list by somebody else: nothing is left */
+	/* There is nothing to do if we never registered the server, or if it has already been unregistered. */
 	if (slash == NULL || strcmp(s->conf, s->dir) == 0)
 		return true;
 	d.version = text_format("%.*s", (int) (slash - s->debian), s->debian);

@@ -1,16 +1,16 @@
 /*-------------------------------------------------------------------------
  *
  * standby_preflight.c
- *		What would stop a copy, or keep it from becoming a node: found before
- *		anything is made.
+ *		Checks in advance for anything that would make a copy fail, or prevent it from becoming a
+ *		node.
  *
- * Each obstacle is named with its remedy, all of them in one run.  What cannot be
- * told from here is left to the server, which checks again.
+ * All obstacles are reported in one run, each with its remedy.  Most check functions therefore return
+ * the number of problems that they have printed.  Whatever cannot be determined from here is left to the
+ * server, which checks again.
  *
- * The only change is that the members admit a new node's address, because its login
- * cannot be tried before that.
+ * The checks make only one change: the members add a new node's address to their access rules, because
+ * its login cannot be tested before that.
  *
- *-------------------------------------------------------------------------
  */
 #include "standby.h"
 
@@ -35,11 +35,11 @@
 #include "../server/server_processes.h"
 
 #define MB (1024 * 1024)
-#define REACH_MS 20000			/* the other side gives up earlier */
+#define REACH_MS 20000			/* longer than the connect_timeout of the member's probe */
 
-/* ---- this machine ---- */
+/* ---- checks of this machine ---- */
 
-/* In MB: the data that a rebuild is going to remove */
+/* Returns the size in MB of the old data that a rebuild will remove */
 static long long
 old_data_size(const struct standby *s)
 {
@@ -49,7 +49,10 @@ old_data_size(const struct standby *s)
 	return process_capture(argv, &output) == 0 ? atoll(output) : 0;
 }
 
-/* "place" is a directory on the disk of s->dir, which a rebuild creates only later */
+/*
+ * Checks the free disk space.  "place" is an existing directory on the same disk as s->dir, which a
+ * rebuild may not have created yet.
+ */
 static int
 check_space(const struct standby *s, const struct primary *p, const char *place)
 {
@@ -60,7 +63,7 @@ check_space(const struct standby *s, const struct primary *p, const char *place)
 	const char *wal = path_exists(text_format("%s.dropped", s->dir)) ?
 		primary_value(p, "SELECT setting FROM pg_settings WHERE name = 'max_wal_size'") : NULL;
 
-	/* What "mtm node run" has set aside must leave the node room to work */
+	/* If "mtm node run" has kept old data in DIR.dropped, require extra room for growth and for WAL. */
 	if (wal != NULL)
 		needed += needed / 2 + atoll(wal);
 	if (statvfs(place, &fs) != 0)
@@ -73,7 +76,7 @@ check_space(const struct standby *s, const struct primary *p, const char *place)
 					"Free some space, or choose another directory with --dir.");
 }
 
-/* What pg_config of the programs here says; NULL: it is not installed */
+/* Returns the output of the local pg_config for an option, or NULL if pg_config is not installed */
 static const char *
 config_value(const struct standby *s, const char *option)
 {
@@ -83,7 +86,10 @@ config_value(const struct standby *s, const char *option)
 	return process_capture(argv, &output) == 0 ? conf_answer(output) : NULL;
 }
 
-/* One library as the server names it: "multimaster", "$libdir/hstore", "/srv/x.so" */
+/*
+ * Is the library installed?  The name has any form that the server accepts: "multimaster",
+ * "$libdir/hstore", "/srv/x.so".
+ */
 static bool
 has_library(const char *libdir, const char *name)
 {
@@ -123,14 +129,17 @@ standby_check_libraries(const struct standby *s, const struct primary *p, bool n
 		" FROM string_to_table(current_setting('shared_preload_libraries'), ',') x WHERE %s"
 		" UNION ALL SELECT probin FROM pg_proc WHERE probin IS NOT NULL AND %s) l WHERE lib <> ''";
 
-	/* elsewhere, names without a directory may be found in places of that machine */
+	/*
+	 * Check the preloaded libraries only if the source has the default dynamic_library_path.  Otherwise
+	 * we cannot tell where they would be found.
+	 */
 	const char *list = primary_value(p, text_format(sql, "current_setting('dynamic_library_path') = '$libdir'",
 													node ? "true" : "false"));
 
 	return standby_check_library_list(s, list, "the source server", "Install the same extensions here, for the same PostgreSQL.");
 }
 
-/* The functions of the database want a library of their release or a later one */
+/* Checks that the installed release is at least that of the extension's SQL objects in the source database */
 static int
 check_extension(const struct standby *s, const struct primary *p)
 {
@@ -185,7 +194,10 @@ check_user(void)
 	return complain(text_format("user %d has no name on this machine", (int) geteuid()), "Add it to /etc/passwd.");
 }
 
-/* mtm.add_node() refuses those of local databases, because the copy would compete for their slots */
+/*
+ * Checks for enabled subscriptions in unreplicated databases.  mtm.add_node() refuses them, because the
+ * copy would compete with the source for their replication slots.
+ */
 static int
 check_subscriptions(const struct primary *p)
 {
@@ -200,9 +212,9 @@ check_subscriptions(const struct primary *p)
 					"Copy another node, or disable them with ALTER SUBSCRIPTION until the new node is online.");
 }
 
-/* ---- the way from the other members to this machine ---- */
+/* ---- connections from the members to this machine ---- */
 
-/* Who has come there; NULL: nobody */
+/* Accepts and closes a pending connection.  Returns the client's IP address, or NULL if none was pending. */
 static const char *
 caller(int listener)
 {
@@ -220,8 +232,10 @@ caller(int listener)
 }
 
 /*
- * Has a member connect to this machine, where nobody answers yet.  Returns the address that
- * it came from; NULL: it did not, and *answer is what it says.  "sql" takes the connection string.
+ * Tests whether a member can reach this machine, where no server is running yet.  We listen on the port
+ * ourselves, and run "sql" on conn with our connection string as its parameter, which makes the member
+ * connect.  Returns the address that it connected from.  If it did not connect, returns NULL, and
+ * *answer says why.
  */
 static const char *
 probe_source_address(PGconn *conn, const char *sql, const char *host, int port, const char **answer)
@@ -251,7 +265,7 @@ probe_source_address(PGconn *conn, const char *sql, const char *host, int port, 
 			from = now ? now : from;
 		}
 	}
-	/* it may have come and gone between two looks */
+	/* A connection may have arrived since the last poll(). */
 	for (const char *now = caller(listener); now != NULL; now = caller(listener))
 		from = now;
 	close(listener);
@@ -267,8 +281,9 @@ probe_source_address(PGconn *conn, const char *sql, const char *host, int port, 
 }
 
 /*
- * The new node has the rules of the one that is copied.  The first that fits decides;
- * where a rule cannot be judged from here, nothing is said.
+ * Checks that the source's pg_hba.conf, which the new node inherits, admits a member from the address
+ * "from".  The first matching entry decides.  If an entry that we cannot evaluate comes first, we report
+ * nothing.
  */
 static int
 check_rules(const struct primary *p, const char *from, int node, const char *user, const char *database)
@@ -295,18 +310,21 @@ check_rules(const struct primary *p, const char *from, int node, const char *use
 								databases_are_several(&p->databases) ? "all" : database, user, from, strchr(from, ':') ? 128 : 32));
 }
 
-/* ---- the members ---- */
+/* ---- checks of each member ---- */
 
 struct member
 {
 	int			id;
 	const char *who;
 	const char *schema;
-	const char *conninfo;		/* with a password that is not shown, or without any */
-	bool		inherits;		/* the new node will have to admit it with the source's pg_hba.conf */
+	const char *conninfo;		/* has a masked password, or none */
+	bool		inherits;		/* the new node inherits the source's pg_hba.conf, which must admit this member */
 };
 
-/* Stands for all databases, to find rules and password files that name only the home */
+/*
+ * We probe this database in place of all others, to detect access rules and password files that name
+ * only the cluster's home database.
+ */
 #define PROBED_DATABASE "postgres"
 
 static int
@@ -322,7 +340,10 @@ check_other_database(const struct member *m)
 							 "As the database, write \"all\" in that member's pg_hba.conf, and \"*\" in this machine's password file.");
 }
 
-/* The new node logs in there as the others do, with their connection string */
+/*
+ * Tests the connections between this machine and a member in both directions.  The new node will log in
+ * there with the same connection string as the other nodes.
+ */
 static int
 check_member(const struct standby *s, const struct primary *p, const struct member *m, const char *host)
 {
@@ -346,14 +367,14 @@ check_member(const struct standby *s, const struct primary *p, const struct memb
 									pw ? pw->pw_name : "of the server"),
 						text_format("The new server runs as that user: give it the password file that the other nodes have, %s/.pgpass.",
 									pw ? pw->pw_dir : "~"));
-	/* often all have one password */
+	/* We do not know the member's password, but it is often the same as on the source. */
 	if (conn == NULL && user != NULL && strcmp(user, PQuser(p->conn)) == 0 && PQconnectionUsedPassword(p->conn))
 		conn = connection_open(text_format("%s password=%s", conninfo, conninfo_value(PQpass(p->conn))), STANDBY_ANSWER_MS, &error);
 	if (conn == NULL && is_node && primary_value(p, "SELECT to_regproc('mtm.relay_query')") != NULL)
 		sql = text_format("SELECT value FROM mtm.relay_query(%d, 15, '%s', ARRAY[$1], 'SELECT 1')", m->id, sql);
 	else if (conn == NULL)
 		return 0;
-	/* the server that is to be rebuilt still has the port */
+	/* We cannot listen on the port while the server that is to be rebuilt may still be using it. */
 	if (server_may_run(s->dir))
 	{
 		PQfinish(conn);
@@ -372,7 +393,11 @@ check_member(const struct standby *s, const struct primary *p, const struct memb
 	return bad;
 }
 
-/* mtm.add_node() needs a superuser on every online member.  The referee has roles of its own, and cannot be relayed to. */
+/*
+ * Checks that the nodes log in as a superuser on every online member, as mtm.add_node() requires.  The
+ * referee has its own roles and does not accept relayed queries, so we connect to it directly.  "erases"
+ * says that the caller will erase a node, in which case an inconclusive check is an error.
+ */
 static int
 check_superusers(const struct primary *p, bool erases)
 {
@@ -387,18 +412,21 @@ check_superusers(const struct primary *p, bool erases)
 	else if (who[0] == '\0' && referee != NULL)
 		who = connection_value(referee, "SELECT CASE current_setting('is_superuser') WHEN 'off' THEN 'the referee' ELSE '' END", 0, STANDBY_ANSWER_MS);
 	PQfinish(referee);
-	/* before version 1.7 of the extension, there is no way to find out */
+	/* Before version 1.7 of the extension, the check is impossible, so we let the caller proceed. */
 	if (who == NULL && erases && primary_value(p, "SELECT 1 WHERE to_regproc('mtm.relay_query') IS NULL") == NULL)
 		return complain("the node might be unable to join after it is erased", "Make sure that the online members can connect to each other, and retry.");
 	return who == NULL || who[0] == '\0' ? 0 : complain(text_format("the role with which the nodes connect to %s is not a superuser", who),
 														"Run ALTER ROLE ... SUPERUSER there. You can take it back when the node has joined.");
 }
 
-/* Has the online nodes add this machine to their rules for nodes.  A failure matters only if a login then fails. */
+/*
+ * Asks the online nodes to add this machine to their pg_hba.conf entries for nodes.  A failure is only a
+ * warning, because the logins are tested afterwards.
+ */
 static void
 admit_us(const struct primary *p, const char *host, int replaced)
 {
-	/* behind NAT or with several interfaces, we come from another address than "host" */
+	/* Behind NAT or with several interfaces, our connections can come from an address other than "host". */
 	const char *hosts = text_format("host=%s", conninfo_value(p->client_address ? text_format("%s,%s", host, p->client_address) : host));
 	const char *sql = text_format("SELECT count(*) FROM mtm.nodes() n, mtm.relay_query(n.id, 10, 'SELECT mtm.admit_node($1)', ARRAY[%s], 'SELECT 1')"
 								  " WHERE n.state = 'online' AND n.kind <> 'referee' AND n.id <> %d", sql_literal(p, hosts), replaced);
@@ -412,7 +440,7 @@ admit_us(const struct primary *p, const char *host, int replaced)
 	PQclear(result);
 }
 
-/* "replaced" is the node that is being rebuilt, or 0 */
+/* Checks all members except "replaced", which is the node being rebuilt, or 0 */
 static int
 check_cluster(const struct standby *s, const struct primary *p, const char *host, int replaced, bool inherits)
 {
@@ -447,7 +475,7 @@ check_cluster(const struct standby *s, const struct primary *p, const char *host
 			lost |= !is_referee;
 	}
 	PQclear(result);
-	/* as mtm.add_node() has it */
+	/* mtm.add_node() applies the same rule. */
 	if (referee && !lost && nodes > 1)
 		bad += complain("the cluster has a referee, which is only supported with two nodes",
 						"SELECT mtm.drop_referee() first: three nodes have a majority without it.");
@@ -467,7 +495,10 @@ standby_preflight(const struct standby *s, const struct primary *p, const char *
 	return bad == 0 ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 
-/* The copy's replication login gets a rule of its own on the source, as in hba_file_update() */
+/*
+ * Checks that hba_file_update() will be able to add an entry for the copy's replication connection on
+ * the source
+ */
 static int
 check_replication_rule(const struct primary *p)
 {
@@ -480,8 +511,9 @@ check_replication_rule(const struct primary *p)
 }
 
 /*
- * pg_basebackup fails at any file that the source cannot read.  SQL's file functions would follow links, which it
- * does not.  The search is limited in time, and finds nothing where GNU find is missing.
+ * Searches the source's data directory for a file that the server cannot read, which would make
+ * pg_basebackup fail.  We run find(1), because the SQL file functions follow symbolic links and
+ * pg_basebackup does not.  The search has a time limit, and finds nothing if GNU find is missing.
  */
 static int
 check_readable(const struct primary *p)
@@ -522,7 +554,7 @@ rebuild_check_logins(const struct standby *s, const struct primary *p, int node,
 {
 	int			bad;
 
-	/* the members' connection strings can name certificates in the data directory */
+	/* The members' connection strings can name certificates by paths relative to the data directory. */
 	if (chdir(s->dir) != 0 && errno != ENOENT)
 		return fail(MTM_EXIT_CONFIG, "could not change to directory %s: %s", s->dir, strerror(errno));
 	bad = check_cluster(s, p, s->node_host, node, !own_rules);
