@@ -1,12 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * cluster_state.c
- *		Reads what one node knows of its cluster.
+ *		Reads the state of a cluster as one of its nodes sees it.
  *
- * A server that has not been upgraded yet lacks functions that later releases
- * have: what they tell is left out then.
+ * A server of an older release lacks some of the functions that we call.  Their information is then
+ * omitted.
  *
- *-------------------------------------------------------------------------
  */
 #include "cluster_state.h"
 
@@ -94,10 +93,18 @@ read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *ha
 		state->kept_bytes = number(result, r, "log_bytes");
 		*has_links = truth(result, r, "has_links");
 		*has_1_6 = truth(result, r, "has_1_6");
-		/* whose log is gone cannot be measured by it */
+
+		/*
+		 * The lag is measured in the Raft log, so it is unknown if the entries that the member needs
+		 * were removed.
+		 */
 		if (m->rebuild)
 			m->lag_bytes = m->lag_s = -1;
-		/* one that is away says nothing new of its lag */
+
+		/*
+		 * A disconnected member no longer reports its lag, but is behind by at least the time since we
+		 * heard from it.
+		 */
 		if (!m->connected && m->lag_bytes > 0 && m->heard_s > m->lag_s)
 			m->lag_s = m->heard_s;
 		if (m->kind != NULL && strcmp(m->kind, "referee") == 0)
@@ -107,7 +114,7 @@ read_members(PGconn *conn, int timeout_ms, struct cluster_state *state, bool *ha
 	return rc;
 }
 
-/* A member that the queried node is not connected to may be running, and know why */
+/* Connects directly to a member that the queried node cannot reach.  It may be running and know the reason. */
 static void
 ask_unconnected(PGconn *conn, int queried, struct member_state *m)
 {
@@ -123,7 +130,10 @@ ask_unconnected(PGconn *conn, int queried, struct member_state *m)
 	PQfinish(node);
 }
 
-/* The queried node takes such a member for stopped */
+/*
+ * Corrects the "unreachable" problem of each member that we could log in to, which the queried node
+ * believes is down
+ */
 static void
 correct_unreachable(struct cluster_state *state)
 {
@@ -140,7 +150,7 @@ correct_unreachable(struct cluster_state *state)
 	}
 }
 
-/* Why there is no connection to a member; since release 1.2 */
+/* Reads why there is no connection to a member.  Requires release 1.2 or later. */
 static void
 read_links(PGconn *conn, int timeout_ms, struct cluster_state *state)
 {
@@ -160,7 +170,7 @@ read_links(PGconn *conn, int timeout_ms, struct cluster_state *state)
 	PQclear(result);
 }
 
-/* Which nodes throttle their writers, and for whom; since release 1.6 */
+/* Reads which nodes throttle their writes, and for which slow node.  Requires release 1.6 or later. */
 static void
 read_throttle(PGconn *conn, int timeout_ms, struct cluster_state *state)
 {
@@ -179,7 +189,10 @@ read_throttle(PGconn *conn, int timeout_ms, struct cluster_state *state)
 	PQclear(result);
 }
 
-/* How far each other node is behind this one.  Nobody knows in bytes. */
+/*
+ * Reads the names, lag and clock skew of the nodes of an asynchronous cluster.  The lag is known only as
+ * a time, not in bytes.
+ */
 static void
 read_exchange(PGconn *conn, int timeout_ms, struct cluster_state *state)
 {
@@ -218,7 +231,7 @@ read_exchange(PGconn *conn, int timeout_ms, struct cluster_state *state)
 	PQclear(result);
 }
 
-/* The tables with most conflicts */
+/* Returns the ten tables with the most conflicts, or NULL on failure */
 static struct table *
 read_lost(PGconn *conn, int timeout_ms)
 {
@@ -248,7 +261,11 @@ cluster_state_read(const struct invocation *inv, PGconn *conn, int timeout_ms, s
 		return rc;
 	if (!state->status.eventual)
 		state->tolerated = links_tolerance(conn, timeout_ms, &state->status);
-	/* an error would stand in the server's log, with --watch again and again */
+
+	/*
+	 * Call only functions that exist.  Otherwise each call would log an error on the server, endlessly
+	 * with --watch.
+	 */
 	if (has_links)
 		read_links(conn, timeout_ms, state);
 	if (has_1_6)

@@ -1,15 +1,14 @@
 /*-------------------------------------------------------------------------
  *
  * cluster_state.h
- *		All that "mtm status" tells of a cluster, as one of its nodes sees it.
+ *		The state of a cluster as one of its nodes sees it, for "mtm status".
  *
- *	 cluster_state.c	reads it from that node
- *	 legacy.c			what is wrong, if the node cannot tell that itself
- *	 cluster_summary.c	the sentence
- *	 differences.c		whether the nodes hold the same data
- *	 major_upgrade.c	how far an upgrade of PostgreSQL has come
+ * * cluster_state.c reads the state from that node.
+ * * legacy.c diagnoses problems for old nodes, which cannot report them.
+ * * cluster_summary.c derives the summary and the exit code.
+ * * differences.c reports whether the nodes hold the same data.
+ * * major_upgrade.c reports the progress of a PostgreSQL upgrade.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef CLUSTER_STATE_H
 #define CLUSTER_STATE_H
@@ -26,28 +25,29 @@
 struct member_state
 {
 	int			id;
-	const char *name;			/* NULL: it has none */
-	const char *kind;			/* node, learner, referee */
-	const char *state;			/* as it says itself; "unknown" when it is not connected */
-	const char *service;		/* active, draining, out; NULL: never heard */
-	const char *conninfo;		/* without its password */
+	const char *name;			/* NULL if it has none */
+	const char *kind;			/* "node", "learner" or "referee" */
+	const char *state;			/* as reported by the member; "unknown" if it is not connected */
+	const char *service;		/* "active", "draining" or "out"; NULL if never reported */
+	const char *conninfo;		/* connection string, without the password */
 	bool		connected;
-	bool		answers;		/* it is not connected, but we could log in to it */
+	bool		answers;		/* the queried node cannot reach it, but we could log in */
 	bool		leads;
-	bool		writes;			/* the preferred writer */
-	double		lag_bytes;		/* not visible there yet; -1: not known */
+	bool		writes;			/* it is the preferred writer */
+	double		lag_bytes;		/* size of the changes not yet visible there; -1 if unknown */
 	double		lag_s;
-	double		heard_s;		/* since it was last heard; -1: never */
-	double		left_s;			/* until it has caught up; -1: not known */
-	double		kept_percent;	/* of multimaster.max_log_size is kept for it */
-	double		clock_s;		/* asynchronous cluster: its clock is that much ahead, if that is too much; else 0 */
-	int			throttled_by;	/* node for whose sake it throttles its writers; 0: none */
-	int			major;			/* of PostgreSQL, for a data node during an upgrade; 0: not known */
-	bool		sets_pace;		/* it is that node for some member */
-	bool		rebuild;		/* needs log that is gone */
-	const char *fault;			/* why there is no connection to it: a word; NULL: not known */
-	const char *error;			/* ... and the error */
-	const char *own_error;		/* why it has no connection to the queried node */
+	double		heard_s;		/* seconds since its last message; -1 if there was none */
+	double		left_s;			/* estimated seconds until it has caught up; -1 if unknown */
+	double		kept_percent;	/* log retained for it, in percent of multimaster.max_log_size */
+	double		clock_s;		/* asynchronous cluster: seconds by which its clock is ahead, if the skew
+								 * exceeds the warning limit; else 0 */
+	int			throttled_by;	/* slow node for which it throttles its writes, or 0 */
+	int			major;			/* a data node's PostgreSQL version during an upgrade; else 0 */
+	bool		sets_pace;		/* some member throttles its writes for this one */
+	bool		rebuild;		/* it needs Raft log entries that have been removed */
+	const char *fault;			/* short code for why it is not connected; NULL if unknown */
+	const char *error;			/* error message for that fault */
+	const char *own_error;		/* its own error from connecting to the queried node */
 	bool		cannot_merge;
 };
 
@@ -60,37 +60,52 @@ enum finding_column
 
 struct cluster_state
 {
-	struct node_status status;	/* of the node that was asked */
-	double		kept_bytes;		/* asynchronous cluster: of changes that somebody lacks */
-	int			tolerated;		/* failures; see links_tolerance() */
+	struct node_status status;	/* status of the queried node */
+	double		kept_bytes;		/* asynchronous cluster: size of the changes that some node still lacks */
+	int			tolerated;		/* number of node failures tolerated; see links_tolerance() */
 	int			n;
 	struct member_state member[MAX_NODE_ID];
-	struct table *lost;			/* asynchronous cluster: tables with most conflicts; NULL: not read */
-	const char *last_equal;		/* when the nodes were last found equal; NULL: never */
+	struct table *lost;			/* asynchronous cluster: tables with the most conflicts; else NULL */
+	const char *last_equal;		/* when the nodes were last found equal; NULL if never */
 	struct table *findings;		/* unresolved results of comparisons; NULL before release 1.6 */
 	int			old_major;		/* both are 0 unless a major upgrade is in progress */
 	int			new_major;
 	struct problems problems;
 };
 
-/* Errors are printed.  The problems lack those that only the other nodes know; see unreplicated_read(). */
+/*
+ * Fills *state from the node that conn is connected to, and prints any error.  Problems that only the
+ * other nodes know of are not included; unreplicated_read() adds them.
+ */
 extern enum mtm_exit cluster_state_read(const struct invocation *inv, PGconn *conn, int timeout_ms, struct cluster_state *state);
 
-/* One sentence or two: can it serve, and who does not take part? */
+/* Returns a few sentences that say whether the cluster can serve clients, and which nodes are unavailable */
 extern const char *cluster_summary(const struct cluster_state *state);
-/* A clause about this risk for a summary; NULL for NULL */
+
+/* Returns a clause that describes the risk in a summary, or NULL if risk is NULL */
 extern const char *risk_concern(const struct problem *risk);
-/* How it is as an exit code; MTM_EXIT_OK: every node is online */
+
+/*
+ * Returns the cluster's health as an exit code.  MTM_EXIT_OK means that all members are online and
+ * report no errors.
+ */
 extern enum mtm_exit cluster_health(const struct cluster_state *state);
-/* Does no other node know this one any more?  Only of one that is isolated. */
+
+/*
+ * Was the queried node dropped?  That is assumed if it is isolated and another node rejects it as not a
+ * member.
+ */
 extern bool cluster_dropped(const struct cluster_state *state);
 
-/* "2 and 3", "1, 2 and 3"; of the members for which that holds, *n of them */
+/* Lists the IDs of the members for which is() returns true, as in "1, 2 and 3".  Sets *n to their number. */
 extern const char *cluster_list(const struct cluster_state *state, bool (*is) (const struct member_state *m), int *n);
 
 /* ---- legacy.c: for nodes without mtm.problems() ---- */
 
-/* Returns an error message or NULL.  The login of conn is used to ask other nodes. */
+/*
+ * Adds the cluster's problems to the list.  Returns an error message or NULL.  Other nodes are queried
+ * with the same login as conn.
+ */
 extern const char *legacy_cluster_problems(struct problems *list, PGconn *conn, int timeout_ms, const struct cluster_state *state);
 extern void legacy_local_problems(struct problems *list, PGconn *conn, int node, bool is_writer);
 extern bool legacy_reports_differences(const struct node_status *status);
@@ -104,7 +119,11 @@ extern void differences_print_json(FILE *out, const struct cluster_state *state)
 /* ---- major_upgrade.c ---- */
 
 extern void major_upgrade_read(PGconn *conn, int timeout_ms, struct cluster_state *state);
-/* Lists the upgraded nodes, which in an asynchronous cluster only a client can find out */
+
+/*
+ * Adds the list of upgraded nodes to the report.  In an asynchronous cluster, only a client can
+ * determine that list.
+ */
 extern void major_upgrade_describe(struct cluster_state *state);
 extern void major_upgrade_print_json(FILE *out, const struct cluster_state *state);
 

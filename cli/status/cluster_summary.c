@@ -1,12 +1,11 @@
 /*-------------------------------------------------------------------------
  *
  * cluster_summary.c
- *		A cluster in a sentence, and as an exit code.
+ *		Summarizes a cluster's state as a few sentences and as an exit code.
  *
- * First whether it can serve, as its voters decide that; then who takes no part, or
- * takes no clients.
+ * The summary first says whether the cluster can serve clients, which depends on its voters.  It then
+ * names the nodes that are not online or do not accept clients.
  *
- *-------------------------------------------------------------------------
  */
 #include "cluster_state.h"
 
@@ -46,7 +45,7 @@ is_missing_referee(const struct member_state *m)
 	return is_referee(m) && !is_online(m);
 }
 
-/* What one that is away wanted says nothing of what it wants now */
+/* Does the member have this service state?  The last state reported by a member that is down may be stale. */
 static bool
 is_in_service(const struct member_state *m, const char *service)
 {
@@ -109,7 +108,7 @@ cluster_list(const struct cluster_state *state, bool (*is) (const struct member_
 	return list;
 }
 
-/* " Nodes 1 and 2 are out of service."; "" if there is none */
+/* Returns a sentence such as " Nodes 1 and 2 are out of service.", or "" if is() holds for no member */
 static const char *
 describe_nodes_where(const struct cluster_state *state, bool (*is) (const struct member_state *m), const char *what_one, const char *what_many)
 {
@@ -144,7 +143,7 @@ node_sentence(const struct cluster_state *state)
 		return text_format("Node %d was dropped from the cluster: node%s %s no longer list%s it as a member. It "
 						   "rejects clients and cannot rejoin.", s->id, n == 1 ? "" : "s", list, n == 1 ? "s" : "");
 	}
-	/* its state may have changed between two queries */
+	/* The node may report no outage, if its state changed between our two queries. */
 	return own != NULL ? own->text : text_format("Node %d is in state %s.", s->id, s->state);
 }
 

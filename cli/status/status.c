@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * status.c
- *		mtm status: a sentence, a line per node, and what is to be mended.
+ *		mtm status: prints a summary, one line per node, and the problems with their remedies.
  *
- *-------------------------------------------------------------------------
  */
 #include "../base/command.h"
 
@@ -38,7 +37,10 @@ cell_number(double value, int digits)
 	return value < 0 ? (struct cell) {CELL_NULL, NULL} : cell_raw(text_format("%.*f", digits, value));
 }
 
-/* For programs: columns that were there stay where they are */
+/*
+ * Builds the node table for JSON and TSV output.  Scripts rely on the column order, so add new columns
+ * at the end.
+ */
 static struct table *
 plain_table(const struct cluster_state *state)
 {
@@ -104,7 +106,7 @@ address(const struct member_state *m)
 	return text_format("%s:%s", host ? host : "localhost", port ? port : "5432");
 }
 
-/* For people */
+/* Builds the node table for human-readable output */
 static struct table *
 short_table(const struct cluster_state *state)
 {
@@ -124,7 +126,7 @@ short_table(const struct cluster_state *state)
 		row[0] = cell_int(m->id);
 		row[1] = cell_text(m->state);
 		row[2] = cell_text(text_format("%s%s", role(m, eventual), m->writes ? ", writer" : ""));
-		/* what it wanted before it went says nothing */
+		/* The service state of a disconnected member may be stale. */
 		row[3] = cell_text(m->connected ? m->service : NULL);
 		row[4] = cell_text(lag(m));
 		row[5] = cell_text(text_format("%s%s", address(m), m->id == state->status.id ? " (asked)" : ""));
@@ -183,7 +185,10 @@ print_for_people(FILE *out, const struct cluster_state *state, const struct unre
 	}
 }
 
-/* The nodes do not know that they are in a sandbox, where systemd does not run them */
+/*
+ * Replaces remedies that use systemd with "mtm sandbox" commands.  The nodes do not know that they are
+ * in a sandbox.
+ */
 static void
 use_sandbox_commands(struct cluster_state *state, const char *sandbox)
 {
@@ -211,7 +216,7 @@ print_failed_connection(FILE *out)
 	fputs("}\n", out);
 }
 
-/* Asks once and prints */
+/* Reads the cluster's state once and prints it */
 static enum mtm_exit
 look(const struct invocation *inv, FILE *out)
 {
@@ -237,7 +242,10 @@ look(const struct invocation *inv, FILE *out)
 		if (option_given(inv, OPT_SANDBOX))
 			use_sandbox_commands(&state, option_text(inv, OPT_SANDBOX, ""));
 
-		/* A rolling restart uses --wait to ask only whether it can go on. */
+		/*
+		 * With --wait, mere risks do not affect the exit code: a rolling restart only needs to know
+		 * whether it can proceed.
+		 */
 		rc = health;
 		if (health == MTM_EXIT_OK && problem_by_severity(&state.problems, SEVERITY_RISK, 0))
 			health = MTM_EXIT_DEGRADED;
