@@ -1,16 +1,15 @@
 /*-------------------------------------------------------------------------
  *
  * copy.c
- *		Fills the empty database of a joining server with a copy of a member's.
+ *		Fills the empty database of a joining server with a copy of a member's database.
  *
- * Everything happens in one transaction of a session on the joining server, so a failure
- * leaves nothing behind.  All definitions are created first, while the tables are empty.
- * The rows are then stored as they are (copy_rows.c).
+ * Everything happens in one transaction of a session on the joining server, so a failure leaves nothing
+ * behind.  All definitions are created first, while the tables are empty.  The rows are then stored
+ * unchanged (copy_rows.c).
  *
- * A snapshot does not protect against DDL: a table that is rewritten before we have locked
- * it seems empty.  The copy is abandoned in that case, and the caller takes a new snapshot.
+ * A snapshot does not protect against DDL: a table that is rewritten before we have locked it appears
+ * empty.  In that case the copy is abandoned, and the caller takes a new snapshot.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -36,7 +35,10 @@ mtm_copy_execute(const char *statement)
 	SPI_freetuptable(SPI_tuptable);
 }
 
-/* They would apply to all objects that we create, and the dump contains those of the source */
+/*
+ * Drops this database's default privileges.  They would apply to every object that we create, and the
+ * dump contains those of the source.
+ */
 static void
 drop_default_privileges(void)
 {
@@ -60,7 +62,7 @@ create_definitions(MtmRemote *source, const char *script)
 	ListCell   *lc;
 
 	drop_default_privileges();
-	/* it is needed to parse the rest */
+	/* The script's standard_conforming_strings must be in effect before we parse it. */
 	if (setting != NULL)
 		mtm_copy_execute(pnstrdup(setting, strcspn(setting, ";")));
 	script = mtm_copy_exact_expressions(script);
@@ -69,7 +71,7 @@ create_definitions(MtmRemote *source, const char *script)
 		RawStmt    *raw = lfirst_node(RawStmt, lc);
 		char	   *statement = pnstrdup(script + raw->stmt_location, raw->stmt_len);
 
-		/* pg_dump leaves the version to the files on this machine */
+		/* pg_dump omits the version, so we would get this machine's default.  Ask for the source's version. */
 		if (IsA(raw->stmt, CreateExtensionStmt))
 		{
 			const char *name = ((CreateExtensionStmt *) raw->stmt)->extname;
@@ -99,7 +101,10 @@ look_up_type(const char *schema, const char *name, Oid oids[MTM_NEW_OIDS], void 
 	const char *params[] = {schema, name};
 	char	   *answer = mtm_remote_ask(source, MTM_COPY_SOURCE, query, lengthof(params), params);
 
-	/* an extension's script may create a type that it drops or renames later */
+	/*
+	 * The source may not have the type, since an extension's script can create one and later drop or
+	 * rename it.
+	 */
 	for (int slot = 0; answer != NULL && slot < MTM_NEW_OIDS; slot++)
 	{
 		Oid			oid = (Oid) strtoul(answer, &answer, 10);
@@ -109,14 +114,17 @@ look_up_type(const char *schema, const char *name, Oid oids[MTM_NEW_OIDS], void 
 	}
 }
 
-/* Types and tables get the OIDs that they have on the source */
+/* Runs the script so that types and tables get the same OIDs as on the source */
 static void
 create_with_type_oids(MtmRemote *source, const char *script)
 {
 	MtmTypeSource types = {.seed = mtm_type_seed_random(),.lookup = look_up_type,.arg = source};
 	const char *highest = psprintf("SELECT max(oid) FROM pg_type WHERE oid < %d", MTM_FIRST_DERIVED_OID);
 
-	/* a view or an index must not take an OID that a later type or table needs */
+	/*
+	 * Advance the OID counter first, so that a view or an index cannot take an OID that a later type or
+	 * table needs.
+	 */
 	mtm_oid_counter_advance(atooid(mtm_remote_ask(source, MTM_COPY_SOURCE, highest, 0, NULL)) + 1);
 	mtm_type_source_set(&types);
 	PG_TRY();
@@ -156,7 +164,7 @@ load(MtmRemote *source, const char *snapshot, const char *script)
 	if (!mtm_copy_lock_relations(source, &relations))
 		return false;
 
-	/* keeps the copied event triggers quiet */
+	/* Prevent the copied event triggers from firing. */
 	mtm_copy_execute("SET LOCAL session_replication_role = replica");
 	create_with_type_oids(source, script);
 	check_partition_keys();
@@ -167,7 +175,11 @@ load(MtmRemote *source, const char *snapshot, const char *script)
 	return true;
 }
 
-/* load_copy(source text, snapshot text, script text) returns bool; see mtm_copy_database() */
+/*
+ * load_copy(source text, snapshot text, script text) returns bool
+ *
+ * Performs the copy in the session that mtm_copy_database() drives, and returns that function's result.
+ */
 Datum
 mtm_load_copy(PG_FUNCTION_ARGS)
 {
@@ -190,7 +202,10 @@ mtm_load_copy(PG_FUNCTION_ARGS)
 bool
 mtm_copy_database(MtmRemote *target, const char *source, const char *snapshot, const char *script)
 {
-	/* a temporary function works with every version of the extension, and nobody else can call it */
+	/*
+	 * Declare the function as temporary.  That works with every version of the extension, and no other
+	 * session can call it.
+	 */
 	static const char declaration[] =
 	"SELECT format('CREATE FUNCTION pg_temp.load_copy(text, text, text) RETURNS bool STRICT LANGUAGE C"
 	" AS %L, ''mtm_load_copy''', probin) FROM pg_proc WHERE oid = 'mtm.node_begin'::regproc";
@@ -200,7 +215,7 @@ mtm_copy_database(MtmRemote *target, const char *source, const char *snapshot, c
 	char	   *error;
 
 	Assert(PQtransactionStatus(mtm_remote_conn(target)) == PQTRANS_INTRANS);
-	/* the session must stop if the join is canceled */
+	/* Make the session notice a closed connection, so that it stops if the join is canceled. */
 	(void) mtm_remote_ask(target, who, "SET LOCAL client_connection_check_interval = 100", 0, NULL);
 	(void) mtm_remote_ask(target, who, mtm_remote_ask(target, who, declaration, 0, NULL), 0, NULL);
 	loaded = mtm_remote_query(target, "SELECT pg_temp.load_copy($1, $2, $3)", lengthof(params), params, &error);

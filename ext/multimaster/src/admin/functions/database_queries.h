@@ -1,17 +1,16 @@
 /*-------------------------------------------------------------------------
  *
  * database_queries.h
- *		What decides whether servers can become a cluster, as SQL.
+ *		SQL queries that check whether servers can form a cluster.
  *
- * mtm.init_cluster() asks before it changes anything; so does "mtm cluster create",
- * when the extension is not there yet.  No PostgreSQL header is needed.
+ * mtm.init_cluster() runs them before it changes anything.  "mtm cluster create" needs them too, before
+ * the extension is installed, so this file must not depend on PostgreSQL's headers.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef MTM_DATABASE_QUERIES_H
 #define MTM_DATABASE_QUERIES_H
 
-/* How many the database has that no extension made */
+/* SQL expression that counts the user's objects in the database, not including those of extensions */
 #define MTM_OBJECTS \
 "(SELECT pg_catalog.count(*) FROM" \
 "    (SELECT tableoid, oid, relnamespace AS namespace FROM pg_catalog.pg_class" \
@@ -33,8 +32,9 @@
 "   + (SELECT pg_catalog.count(*) FROM pg_catalog.pg_largeobject_metadata)"
 
 /*
- * What a database may have that a node does not take; each as a sentence.  "adopts" is an SQL condition that says whether
- * it may have subscriptions, as the only node of a synchronous cluster may.
+ * Query that lists the objects that prevent a database from becoming a node's, each as a sentence with
+ * its remedy.  "adopts" is an SQL condition that says whether subscriptions are allowed, as they are on
+ * the only node of a synchronous cluster.
  */
 #define MTM_MISFITS_QUERY(adopts) \
 "SELECT pg_catalog.string_agg(s, '  ') FROM" \
@@ -54,9 +54,10 @@
 /* ---- parts of the queries that copy roles and the properties of a database ---- */
 
 /*
- * A table of all ALTER ROLE/DATABASE ... SET statements.  The elements of some lists are
- * stored as identifiers; a single literal would turn such a list into one element.
- * The argument is an expression for the database's name in the statements.
+ * Subquery that returns an ALTER ROLE ... SET statement for each setting in pg_db_role_setting.
+ * List-valued settings such as search_path are split into their elements, because a single literal would
+ * be taken as one element.  The argument is an SQL expression for the database name to use in the
+ * statements.
  */
 #define MTM_SETTINGS(database) \
 	"(SELECT setrole, datname, n, format('ALTER ROLE %s%s SET %I = %s'," \
@@ -74,7 +75,7 @@
 	"format('GRANT %s ON %s TO %s%s', privilege_type, " object "," \
 	" coalesce(nullif(grantee, 0)::regrole::text, 'PUBLIC'), CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)"
 
-/* Runs the statement as that role, or as ourselves if the role is null */
+/* Wraps a statement so that it runs as the given role, or as the session user if the role is null */
 #define MTM_AS_ROLE(role, statement) \
 	"concat('SET LOCAL ROLE ' || (" role ")::regrole || '; ', " statement ", '; SET LOCAL ROLE NONE')"
 

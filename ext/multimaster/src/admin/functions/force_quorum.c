@@ -1,26 +1,26 @@
 /*-------------------------------------------------------------------------
  *
  * force_quorum.c
- *		mtm.force_quorum(): the majority is lost for good; who is left goes on.
+ *		mtm.force_quorum(): lets the survivors continue after the permanent loss of a majority.
  *
- * Called on the survivor with the longest log, in this order:
- *	 1. look, change nothing: is every other member gone, or a survivor like this one?
- *	 2. this node alone becomes a cluster of a new identity, with its log and all that is in
- *		it (consensus/worker/renewal.c);
- *	 3. the other survivors come into that with the database that they have.  What one of
- *		them has applied is in this log: it was committed, and this log is the longest.
+ * The function is called on the survivor with the longest Raft log, and takes three steps:
+ *  1. Without changing anything, check that every other member is either gone or a survivor.
+ *  2. Make this node the only member of a cluster with a new ID, keeping its whole log.  The code calls
+ *     this a "renewal" (consensus/worker/renewal.c).
+ *  3. Add the other survivors to the new cluster with their existing databases.  Every entry that they
+ *     have applied is in our log, because it was committed and our log is the longest.
  *
- * From the end of step 2 on the cluster works.  A survivor that fails in step 3 is told so
- * when it asks for its fellows (N4 there), and is rebuilt.
+ * The cluster works from the end of step 2.  A survivor that fails to join in step 3 learns that it was
+ * left out when it next contacts the others (renewal.c, N4), and must be rebuilt.
  *
- * One call at a time, which goes on when its client has left: it holds a lock from step 1 to its
- * end.  Another one on this node waits; one on another survivor is not told this log's end,
- * and so does not make a second new cluster.
+ * Only one call can run at a time.  It holds a lock from step 1 to the end, and continues even if its
+ * client disconnects.  A second call on this node waits for the lock.  A call on another survivor cannot
+ * read the end of our log in the meantime, and so does not create a second new cluster.
  *
- * "Gone" is only who refuses the connection: the machine answers, no server does.  Whoever is
- * silent may be cut off, and go on with others.
+ * A member counts as gone only if its machine refuses the connection, which shows that no server is
+ * listening.  A member that does not answer may just be cut off, and still be working with other
+ * members.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -66,13 +66,16 @@ typedef struct Found
 {
 	Finding		what;
 	char	   *detail;
-	uint64		term;			/* of the log's last entry */
+	uint64		term;			/* term and index of its last log entry */
 	uint64		last;
 } Found;
 
-/* ---- 1: who is there ---- */
+/* ---- step 1: finding the survivors ---- */
 
-/* Until the transaction ends.  No advisory lock of a user has 0 in the last field. */
+/*
+ * Takes the lock that serializes these calls, until the end of the transaction.  It cannot collide with
+ * a user's advisory lock, which never has 0 in the last field of the tag.
+ */
 static bool
 lock_call(LOCKMODE mode, bool wait)
 {
@@ -97,7 +100,11 @@ get_log_end(uint64 *term, uint64 *last)
 	pfree(base);
 }
 
-/* log_end() returns text: term and index of the last entry */
+/*
+ * log_end() returns text
+ *
+ * Returns the term and index of this node's last log entry, separated by a space.
+ */
 Datum
 mtm_log_end(PG_FUNCTION_ARGS)
 {
@@ -114,7 +121,10 @@ mtm_log_end(PG_FUNCTION_ARGS)
 	PG_RETURN_TEXT_P(cstring_to_text(psprintf(UINT64_FORMAT " " UINT64_FORMAT, term, last)));
 }
 
-/* Each address that was tried says that nobody listens there, or only a node without data */
+/*
+ * Does libpq's error show, for every address that it tried, that no server is listening?  The
+ * placeholder that answers for a node without data also counts as no server.
+ */
 static bool
 refused_everywhere(const char *error)
 {
@@ -132,7 +142,7 @@ refused_everywhere(const char *error)
 			end = strstr(end + 1, "; ");
 		part = end ? pnstrdup(error, end - error) : pstrdup(error);
 
-		/* no file may also be a certificate's */
+		/* ENOENT counts only for a Unix socket.  It could also refer to a missing certificate file. */
 		if (strstr(part, refused) == NULL && strstr(part, PLACEHOLDER_MESSAGE) == NULL &&
 			(strstr(part, "/.s.PGSQL.") == NULL || strstr(part, no_socket) == NULL))
 			return false;
@@ -221,7 +231,11 @@ check_self(const char *function, LOCKMODE mode)
 			 errhint("Wait until it knows whether there is a majority.")));
 }
 
-/* find_survivors() returns setof (id int, finding text, detail text, log_term int8, log_last int8) */
+/*
+ * find_survivors() returns setof (id int, finding text, detail text, log_term int8, log_last int8)
+ *
+ * Performs only step 1, and returns what it found for each member.
+ */
 Datum
 mtm_find_survivors(PG_FUNCTION_ARGS)
 {
@@ -251,7 +265,7 @@ mtm_find_survivors(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* Raft's rule for whom to vote for */
+/* Is log a more up to date than log b?  This is the comparison that Raft uses in elections. */
 static bool
 is_longer(const Found *a, const Found *b)
 {
@@ -296,9 +310,12 @@ check_found(const MtmMemberStatus *members, const Found *found, bool force)
 	}
 }
 
-/* ---- 2: this node alone ---- */
+/* ---- step 2: forming a new cluster of this node alone ---- */
 
-/* Until the worker has done it, and the node is in that cluster */
+/*
+ * Waits until the consensus worker has moved this node to the cluster "uuid", and optionally until it is
+ * online
+ */
 static void
 wait_for_renewal(const char *uuid, bool online)
 {
@@ -313,7 +330,7 @@ wait_for_renewal(const char *uuid, bool online)
 		LWLockRelease(mtm_shared->status_lock);
 		if (done && (!online || mtm_shared->node_state == ORDER_NODE_ONLINE))
 			return;
-		/* the log may be long */
+		/* Copying a long log takes time, so the timeout starts only when the worker has finished that. */
 		if (mtm_renewal_pending())
 			deadline = mtm_remote_deadline_in(ONLINE_TIMEOUT_S);
 		if (mtm_steady_time() >= deadline)
@@ -340,13 +357,13 @@ go_on_alone(const MtmMemberStatus *me, const char *uuid, const char *former)
 	wait_for_renewal(uuid, true);
 }
 
-/* ---- 3: the others ---- */
+/* ---- step 3: adding the other survivors ---- */
 
 static void
 take_along(const MtmMemberStatus *m, const char *uuid, const char *former)
 {
 	const char *who = psprintf("node %d", m->id);
-	/* by this string mtm.add_node() will know it */
+	/* mtm.add_node() below must recognize the member by this same connection string. */
 	const char *conninfo = mtm_conninfo_completed(m->conninfo, m->conninfo);
 	MtmMemberBase base;
 	MtmRemote  *conn;
@@ -361,7 +378,7 @@ take_along(const MtmMemberStatus *m, const char *uuid, const char *former)
 	(void) mtm_remote_ask(conn, who, "SELECT mtm.node_follow($1, $2, $3::bytea, $4::bigint, $5::bigint)", 5,
 						  (const char *[]) {former, uuid, base.config, base.index, base.term});
 	mtm_remote_close(conn);
-	/* it is a learner with a database, as after an interrupted mtm.add_node() */
+	/* The survivor is now a learner that has its data, as after an interrupted mtm.add_node().  Finish that. */
 	(void) DirectFunctionCall1(mtm_add_node, CStringGetTextDatum(conninfo));
 }
 
@@ -380,7 +397,7 @@ try_to_take_along(const MtmMemberStatus *m, const char *uuid, const char *former
 
 		MemoryContextSwitchTo(context);
 		error = CopyErrorData();
-		/* a cancel ends the call */
+		/* A cancel or shutdown aborts the whole call.  Other errors only leave this survivor out. */
 		if (error->sqlerrcode == ERRCODE_QUERY_CANCELED || error->sqlerrcode == ERRCODE_ADMIN_SHUTDOWN)
 			PG_RE_THROW();
 		FlushErrorState();
@@ -391,7 +408,12 @@ try_to_take_along(const MtmMemberStatus *m, const char *uuid, const char *former
 	PG_END_TRY();
 }
 
-/* force_quorum(force bool) returns text: the new cluster */
+/*
+ * force_quorum(force bool) returns text
+ *
+ * Returns the ID of the new cluster.  With "force", members that might still be running are treated as
+ * gone.
+ */
 Datum
 mtm_force_quorum(PG_FUNCTION_ARGS)
 {
@@ -421,7 +443,10 @@ mtm_force_quorum(PG_FUNCTION_ARGS)
 	PG_RETURN_TEXT_P(cstring_to_text(uuid));
 }
 
-/* All that is decided here is visible, and on disk: the log of the other one is enough */
+/*
+ * Waits until this node has applied every entry that it knows to be committed, and durably so up to
+ * "base".  It can then discard its own log and follow the other survivor's, which begins after "base".
+ */
 static void
 wait_until_settled(uint64 base)
 {
@@ -452,8 +477,9 @@ wait_until_settled(uint64 base)
 }
 
 /*
- * node_follow(former text, cluster text, members bytea, base_index int8, base_term int8):
- * internal, on a survivor
+ * node_follow(former text, cluster text, members bytea, base_index int8, base_term int8)
+ *
+ * Internal function that mtm.force_quorum() calls on each other survivor, to move it to the new cluster.
  */
 Datum
 mtm_node_follow(PG_FUNCTION_ARGS)
@@ -471,7 +497,11 @@ mtm_node_follow(PG_FUNCTION_ARGS)
 	MtmNodeConfig node;
 
 	mtm_members_may_change("mtm.node_follow()");
-	/* its fellows may have told it already that it was given up */
+
+	/*
+	 * Accept a disabled node if its node file says that it has left the cluster.  It may already have
+	 * been told that the new cluster continues without it.
+	 */
 	if (strcmp(mtm_shared->cluster_uuid, r.former) != 0 || mtm_shared->node_state == ORDER_NODE_ONLINE ||
 		(mtm_shared->node_state == ORDER_NODE_DISABLED && (!mtm_node_file_load(&node) || node.ended[0] == '\0')))
 		ereport(ERROR,

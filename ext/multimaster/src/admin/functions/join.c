@@ -1,21 +1,21 @@
 /*-------------------------------------------------------------------------
  *
  * join.c
- *		This server becomes a node of an asynchronous cluster: its first one, or one more.
+ *		Makes this server the first node of an asynchronous cluster, or adds it to an existing one.
  *
- * mtm.join_cluster() goes through one of the members:
- *	 1. look, change nothing: this database empty, the servers set up alike; all
- *		members reach this server, and it reaches them;
- *	 2. mtm.add_member() there.  While nobody writes, a snapshot is taken;
- *	 3. its definitions and rows are copied.  The cluster goes on writing.  If it changes
- *		definitions before the copy has its locks, back to 2.  The copy is committed only if
- *		the databases are then alike in every aspect;
- *	 4. this server is a node, fetches what came since, and is closed to clients;
- *	 5. mtm.activate_member(): when it has merged that, it serves.
- * What fails before 4 is undone.  From then on the node is there, and the same call again goes
- * on at 5.
+ * mtm.join_cluster() works through one of the members, in five steps:
+ *  1. Check, without changing anything, that this database is empty, that the servers are set up alike,
+ *     and that this server and every member can connect to each other.
+ *  2. Call mtm.add_member() on the member.  That blocks writes in the cluster while we take a snapshot.
+ *  3. Copy the snapshot's definitions and rows, while the cluster accepts writes again.  If DDL runs
+ *     before the copy has locked the tables, go back to step 2.  The copy is committed only if the two
+ *     databases then match in every aspect of their profiles.
+ *  4. Make this server a node.  It fetches the changes made since the snapshot, but refuses clients.
+ *  5. When it has merged those changes, call mtm.activate_member().  The node then serves clients.
  *
- *-------------------------------------------------------------------------
+ * A failure before step 4 is undone.  After that the node exists, and mtm.finish_join() resumes at step
+ * 5.
+ *
  */
 #include "postgres.h"
 
@@ -57,14 +57,14 @@ typedef struct Joining
 {
 	const char *target;
 	const char *name;
-	const char *conninfo;		/* of this server */
-	const char *group;			/* the cluster's name, as the caller knows it; or NULL */
+	const char *conninfo;		/* how other nodes connect to this server */
+	const char *group;			/* cluster name that the caller expects, or NULL */
 	MtmRemote  *self;
-	MtmRemote  *member;			/* mtm.add_member() and its like */
-	MtmRemote  *snapshot;		/* keeps it */
-	char	   *id;				/* number that the others know; NULL: none yet */
-	bool		created;		/* this server is a node, or may be */
-	char	   *error;			/* why it failed */
+	MtmRemote  *member;			/* connection for mtm.add_member() and other calls on the member */
+	MtmRemote  *snapshot;		/* second connection to the member, which holds the snapshot */
+	char	   *id;				/* node ID that the cluster has assigned, or NULL if none yet */
+	bool		created;		/* this server is, or may have become, a node */
+	char	   *error;			/* message of the error that ended the join, or NULL */
 } Joining;
 
 static const char put_local_node[] =
@@ -99,7 +99,7 @@ ask_member(const Joining *j, const char *query)
 	return mtm_remote_ask(j->member, "the cluster", query, 0, NULL);
 }
 
-/* ---- 1 ---- */
+/* ---- step 1: checks ---- */
 
 static void
 check_local(const char *function)
@@ -122,7 +122,7 @@ check_no_node(void)
 		mtm_refuse_second_cluster();
 }
 
-/* The string by which others reach this server: does it? */
+/* Opens j->self, and checks that our connection string leads to this server and database as a superuser */
 static void
 connect_self(Joining *j)
 {
@@ -143,7 +143,10 @@ connect_self(Joining *j)
 				 errmsg("the user of this node's connection string is not a superuser")));
 }
 
-/* The version selects the rules of the merge, and all nodes must change it by the same statement */
+/*
+ * Checks that an extension has the same version here as in the cluster.  The version selects the merge
+ * rules, so all nodes must change it together, with one replicated statement.
+ */
 static void
 check_version(const Joining *j, const char *extension)
 {
@@ -169,7 +172,7 @@ check_like_member(const Joining *j)
 				 errmsg("this database is not empty"),
 				 errdetail("A joining node receives a copy of the cluster's data."),
 				 errhint("Join from an empty database.  To keep this data, create the cluster here and let the other server join it.")));
-	/* the other aspects are copied */
+	/* The database's properties and extensions need not match yet, because they will be copied. */
 	mtm_profile_require(mtm_profile_read(j->self, THIS_SERVER), mtm_profile_read(j->member, "the cluster"),
 						MTM_ASPECT_ALL & ~(MTM_ASPECT_DATABASE | MTM_ASPECT_EXTENSIONS));
 }
@@ -191,7 +194,11 @@ check_reach(const Joining *j)
 
 		if (theirs == NULL)
 			continue;
-		/* from here: its answer is an identity, too, or says what is wrong */
+
+		/*
+		 * Test the connection from here to the member.  mtm.check_peer() returns either the peer's
+		 * identity, which has no spaces, or an error message.
+		 */
 		answer = mtm_remote_ask(j->self, THIS_SERVER, "SELECT mtm.check_peer($1)", 1, string);
 		if (answer == NULL || strchr(answer, ' ') != NULL)
 			ereport(ERROR,
@@ -233,7 +240,7 @@ connect_member(Joining *j)
 				 errmsg("the connection string of the server to join leads to this server")));
 }
 
-/* Names are for people: a cluster may have none */
+/* Checks the cluster's name against the expected one.  The name is only a label, and either may be missing. */
 static void
 check_group(Joining *j)
 {
@@ -247,9 +254,12 @@ check_group(Joining *j)
 		j->group = group;
 }
 
-/* ---- 2 and 3 ---- */
+/* ---- steps 2 and 3: the snapshot and the copy ---- */
 
-/* Leaves a transaction open in j->self; or returns false, because definitions have changed */
+/*
+ * Copies the database as of the snapshot, and leaves the transaction in j->self open.  Returns false,
+ * with nothing copied, if DDL has run since the snapshot.
+ */
 static bool
 copy_snapshot(Joining *j, const char *snapshot, const char *position)
 {
@@ -257,7 +267,10 @@ copy_snapshot(Joining *j, const char *snapshot, const char *position)
 	char	   *error;
 	char	   *script = mtm_dump_definitions(j->member, snapshot, &error);
 
-	/* one statement has added this member.  None is forgotten: the horizon waits for this server */
+	/*
+	 * Check for DDL since the snapshot.  We expect one statement, the one that added this member.  None
+	 * can have been removed from mtm.statements yet, because the cleanup horizon waits for this server.
+	 */
 	if (ask_member(j, psprintf("SELECT count(*) <= 1 FROM mtm.statements WHERE state = 'done' AND version > %lld",
 							   strtoll(position, NULL, 10)))[0] != 't')
 		return false;
@@ -278,7 +291,10 @@ copy_snapshot(Joining *j, const char *snapshot, const char *position)
 	return true;
 }
 
-/* Returns up to where the copy has everything; NULL: definitions have changed, and nothing was copied */
+/*
+ * Makes one attempt at steps 2 and 3.  Returns the member's journal position that the copy corresponds
+ * to, or NULL if concurrent DDL made the attempt fail.
+ */
 static char *
 try_copy(Joining *j)
 {
@@ -290,7 +306,11 @@ try_copy(Joining *j)
 	j->snapshot = connect_to(j->target, "the cluster");
 	(void) mtm_remote_ask(j->snapshot, "the cluster", "SET idle_in_transaction_session_timeout = 0", 0, NULL);
 	(void) ask_member(j, "BEGIN ISOLATION LEVEL READ COMMITTED");
-	/* if the answer to COMMIT is lost it may have happened */
+
+	/*
+	 * Remember the ID before COMMIT, so that end_join() removes the member even if the reply to COMMIT
+	 * is lost.
+	 */
 	j->id = mtm_remote_ask(j->member, "the cluster", "SELECT mtm.add_member($1, $2)", 2, params);
 	(void) mtm_remote_ask(j->snapshot, "the cluster", "BEGIN ISOLATION LEVEL REPEATABLE READ", 0, NULL);
 	snapshot = mtm_remote_ask(j->snapshot, "the cluster", "SELECT pg_catalog.pg_export_snapshot()", 0, NULL);
@@ -319,7 +339,7 @@ copy_database(Joining *j)
 	return position;
 }
 
-/* ---- 4 ---- */
+/* ---- step 4: becoming a node ---- */
 
 static char *
 members_column(const Joining *j, const char *column)
@@ -346,9 +366,9 @@ create_node(Joining *j, const char *uuid, const char *position)
 	(void) mtm_remote_ask(j->self, THIS_SERVER, "SELECT mtm.node_create_eventual($1, $2::int)", 2, identity);
 }
 
-/* ---- 5 ---- */
+/* ---- step 5: catching up and going online ---- */
 
-/* Any of the others that is there */
+/* Connects to any other active node that is reachable */
 static MtmRemote *
 connect_any(void)
 {
@@ -389,7 +409,7 @@ wait_until_online(void)
 	}
 }
 
-/* This server is a node; it serves when this returns */
+/* Completes the join of a server that is already a node.  It serves clients when this returns. */
 static void
 finish(void)
 {
@@ -405,19 +425,22 @@ finish(void)
 	mtm_journal_load();
 	conn = connect_any();
 	node = atoi(mtm_remote_ask(conn, who, "SELECT COALESCE(mtm.my_node_id(), 0)", 0, NULL));
-	/* an error, if it is no node that works */
+	/* This raises an error if the other server is not a working node. */
 	position = mtm_remote_ask(conn, who, "SELECT mtm.journal_position()", 0, NULL);
 
-	/* however long that takes; then it is only a moment's work that all wait for */
+	/*
+	 * Catch up first, without a timeout.  The activation makes all nodes wait, so it should have little
+	 * left to merge.
+	 */
 	(void) mtm_wait_merged(node, strtoll(position, NULL, 10), -1);
 	(void) mtm_remote_ask(conn, who, psprintf("SELECT mtm.activate_member(%d)", mtm_shared->my_id), 0, NULL);
 	mtm_remote_close(conn);
 	wait_until_online();
 }
 
-/* ---- failures ---- */
+/* ---- error handling and the SQL functions ---- */
 
-/* For who did not wait */
+/* Stores the error in mtm.local_node, for a caller of mtm.start_join() that did not wait for the result */
 static void
 keep_error(const Joining *j)
 {
@@ -452,7 +475,7 @@ end_join(int code, Datum arg)
 	Joining    *j = (Joining *) DatumGetPointer(arg);
 	char	   *error;
 
-	/* their transactions with them */
+	/* Closing the connections also aborts their open transactions. */
 	mtm_remote_close(j->snapshot);
 	mtm_remote_close(j->member);
 	mtm_remote_close(j->self);
@@ -529,7 +552,11 @@ join_or_say_why(Joining *j)
 	PG_END_TRY();
 }
 
-/* join_cluster(target text, name text, conninfo text, group_name text) */
+/*
+ * join_cluster(target text, name text, conninfo text, group_name text)
+ *
+ * Joins the cluster of the member at "target", and returns when this node is online.
+ */
 Datum
 mtm_join_cluster(PG_FUNCTION_ARGS)
 {
@@ -554,8 +581,10 @@ mtm_join_cluster(PG_FUNCTION_ARGS)
 }
 
 /*
- * start_join(target text, name text, conninfo text, group_name text): a session does it that
- * nobody listens to.  Returns when it has begun.
+ * start_join(target text, name text, conninfo text, group_name text)
+ *
+ * Starts mtm.join_cluster() in a separate session, which continues after we disconnect from it.  Returns
+ * as soon as the join has begun.
  */
 Datum
 mtm_start_join(PG_FUNCTION_ARGS)
@@ -577,7 +606,7 @@ mtm_start_join(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
 				 errmsg("could not start to join: %s", error)));
-	/* until it has begun, or has failed */
+	/* Wait until the join has begun or has failed. */
 	while (*(volatile int *) &mtm_journal->joining == 0 && mtm_remote_is_busy(conn))
 		mtm_wait(1, MTM_WAIT_ADMIN);
 	mtm_remote_close(conn);
@@ -591,7 +620,11 @@ mtm_is_joining(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(*(volatile int *) &mtm_journal->joining != 0);
 }
 
-/* finish_join(): of a node that does not serve yet */
+/*
+ * finish_join()
+ *
+ * Resumes an interrupted join at step 5, on a node that does not serve clients yet.
+ */
 Datum
 mtm_finish_join(PG_FUNCTION_ARGS)
 {
@@ -601,7 +634,11 @@ mtm_finish_join(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* create_cluster(name text, conninfo text, group_name text): this server alone; its rows stay */
+/*
+ * create_cluster(name text, conninfo text, group_name text)
+ *
+ * Makes this server a cluster of one node.  Its existing data is kept.
+ */
 Datum
 mtm_create_cluster(PG_FUNCTION_ARGS)
 {
@@ -633,7 +670,11 @@ mtm_create_cluster(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* name_node(name text, conninfo text): what this server will be called, and how it is reached */
+/*
+ * name_node(name text, conninfo text)
+ *
+ * Records the name and the connection string that this server will have as a node.
+ */
 Datum
 mtm_name_node(PG_FUNCTION_ARGS)
 {
@@ -657,7 +698,11 @@ mtm_name_node(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* peer_position(node int) returns int8: mtm.journal_position() there */
+/*
+ * peer_position(node int) returns int8
+ *
+ * Returns the result of mtm.journal_position() on the given node.
+ */
 Datum
 mtm_peer_position(PG_FUNCTION_ARGS)
 {
@@ -684,7 +729,11 @@ mtm_peer_position(PG_FUNCTION_ARGS)
 	PG_RETURN_INT64(strtoll(position, NULL, 10));
 }
 
-/* set_conflict_log("on" bool, types text[], resolutions text[]): what the server log of this node gets */
+/*
+ * set_conflict_log("on" bool, types text[], resolutions text[])
+ *
+ * Chooses which conflicts are written to this node's server log.
+ */
 Datum
 mtm_set_conflict_log(PG_FUNCTION_ARGS)
 {
@@ -706,7 +755,7 @@ mtm_set_conflict_log(PG_FUNCTION_ARGS)
 		SPI_execute_with_args(query, lengthof(types), types, values, nulls, false, 0) != SPI_OK_INSERT)
 		elog(ERROR, "could not write to mtm.local_node");
 	SPI_finish();
-	/* the exchange process reads it with the members */
+	/* The exchange process rereads this setting together with the list of members. */
 	mtm_members_note_change();
 	PG_RETURN_VOID();
 }

@@ -1,10 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * join.h
- *		What the server that joins an asynchronous cluster and the one that it joins
- *		through share.
+ *		Copying a member's database to a server that joins an asynchronous cluster.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef MTM_JOIN_H
 #define MTM_JOIN_H
@@ -12,12 +10,15 @@
 #include "base/node/node.h"
 #include "base/peer/peer.h"
 
-/* The member that is copied, in messages */
+/* How error messages refer to the member that is copied */
 #define MTM_COPY_SOURCE	"the cluster"
 
 /* ---- copy_dump.c ---- */
 
-/* The definitions in that snapshot as an SQL script; or NULL, and pg_dump's messages in *error */
+/*
+ * Returns the definitions in the snapshot as an SQL script.  On failure, returns NULL with pg_dump's
+ * output in *error.
+ */
 extern char *mtm_dump_definitions(MtmRemote *source, const char *snapshot, char **error);
 
 /* ---- copy.c ---- */
@@ -28,22 +29,27 @@ extern char *mtm_dump_definitions(MtmRemote *source, const char *snapshot, char 
  */
 extern bool mtm_copy_database(MtmRemote *target, const char *source, const char *snapshot, const char *script);
 
-/* The remaining functions run in that session, connected to SPI */
+/* The remaining functions run in the "target" session, and must be called while connected to SPI. */
 extern void mtm_copy_execute(const char *statement);
-/* Right after an inheritance child was created.  The name is qualified and quoted. */
+
+/*
+ * Gives a newly created inheritance child the column order that it has on the source.  The table name
+ * must be qualified and quoted.
+ */
 extern void mtm_copy_column_order(MtmRemote *source, const char *table);
+
 /* Returns the dump with casts that keep the parser from simplifying its expressions */
 extern char *mtm_copy_exact_expressions(const char *script);
 
 /* ---- copy_rows.c ---- */
 
-/* The callback runs in a short-lived memory context */
+/* Runs a query on the source, and calls the callback for each row in a short-lived memory context */
 extern void mtm_copy_each_row(MtmRemote *source, const char *query, void (*callback) (const PGresult *row, void *arg), void *arg);
 
-/* Executes here the statements that the query returns on the source */
+/* Runs a query on the source, and executes the statements that it returns locally */
 extern void mtm_copy_by_statements(MtmRemote *source, const char *query);
 
-/* Lists and locks the source's relations; false if one is no longer as in the snapshot */
+/* Lists and locks the source's relations.  Returns false if one of them has been altered since the snapshot. */
 extern bool mtm_copy_lock_relations(MtmRemote *source, List **names);
 extern void mtm_copy_relations(MtmRemote *source, List *names);
 extern void mtm_copy_large_objects(MtmRemote *source);

@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * link_status.c
- *		mtm.stat_links() and mtm.links: this node's connections, and those of all members.
+ *		mtm.stat_links() and mtm.links, which show the connections between members.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -15,6 +14,7 @@
 PG_FUNCTION_INFO_V1(mtm_stat_links);
 PG_FUNCTION_INFO_V1(mtm_get_links);
 
+/* Returns a row for each of this node's links to another member, with the reason if it is down */
 Datum
 mtm_stat_links(PG_FUNCTION_ARGS)
 {
@@ -43,6 +43,7 @@ mtm_stat_links(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
+/* Returns a row for each ordered pair of members.  "connected" is null if we have no report from the first. */
 Datum
 mtm_get_links(PG_FUNCTION_ARGS)
 {

@@ -1,14 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * members.c
- *		Members of an asynchronous cluster come, change and go; called on one that
- *		stays.
+ *		Adds, alters and removes members of an asynchronous cluster.
  *
- * Who comes calls mtm.add_member() and mtm.activate_member() here, over a connection
- * (join.c).  Who goes, and is there, learns it as any other statement.  One that is lost is
- * taken out by the others; should it come back, they refuse it, and it closes (MTM_PARTED_REASON).
+ * These functions run on a node that remains a member.  A joining server calls mtm.add_member() and
+ * mtm.activate_member() over a connection (join.c).  If a node is running when it is removed ("parted"),
+ * it receives that change like any other replicated statement.  A lost node is removed by the others
+ * alone.  If it returns, they reject it, and it stops serving clients (MTM_PARTED_REASON).
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -49,7 +48,7 @@ require_member(void)
 		mtm_refuse(ERROR, MTM_REFUSED_COMMIT);
 }
 
-/* condition: on mtm.members, with $1 */
+/* Fetches the first row of mtm.members that satisfies an SQL condition, in which $1 stands for "value" */
 static bool
 find(const char *condition, Oid type, Datum value, Row *row)
 {
@@ -58,7 +57,7 @@ find(const char *condition, Oid type, Datum value, Row *row)
 								 condition);
 	bool		found;
 
-	/* committed by others meanwhile, it counts, too */
+	/* We need the latest rows, including those that other sessions have committed during this statement. */
 	CommandCounterIncrement();
 	if (SPI_connect() != SPI_OK_CONNECT ||
 		SPI_execute_with_args(query, 1, &type, &value, NULL, false, 1) != SPI_OK_SELECT)
@@ -113,11 +112,13 @@ free_id(void)
 	return id;
 }
 
-/* ---- one that joins ---- */
+/* ---- adding a member ---- */
 
 /*
- * add_member(name text, conninfo text) returns int: its number.  Until the transaction ends nobody
- * writes, and what is visible here is all there is.
+ * add_member(name text, conninfo text) returns int
+ *
+ * Registers a joining node, and returns its ID.  Until the transaction ends, writes are blocked on all
+ * nodes, and every change committed anywhere is visible here.
  */
 Datum
 mtm_add_member(PG_FUNCTION_ARGS)
@@ -140,7 +141,7 @@ mtm_add_member(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_OBJECT_IN_USE),
 				 errmsg("node \"%s\" is joining the cluster", row.name),
 				 errhint("Wait for the join to finish, or cancel it with SELECT mtm.drop_node(%d).", row.id)));
-	/* an attempt before this one has come to nothing, and the node never served */
+	/* Reuse the ID of an earlier, failed attempt.  That is safe because the node never served clients. */
 	if (find("state = 'joining' AND name = $1", TEXTOID, PG_GETARG_DATUM(0), &row))
 		id = row.id;
 	else
@@ -149,7 +150,11 @@ mtm_add_member(PG_FUNCTION_ARGS)
 	PG_RETURN_INT32(id);
 }
 
-/* activate_member(id int): it has all that the others have, and is to serve */
+/*
+ * activate_member(id int)
+ *
+ * Marks a joining node as active, so that it serves clients.  It must have caught up with the others.
+ */
 Datum
 mtm_activate_member(PG_FUNCTION_ARGS)
 {
@@ -169,7 +174,11 @@ mtm_activate_member(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* remove_member(id int): it has not joined, and will not */
+/*
+ * remove_member(id int)
+ *
+ * Cancels the join of a node that never became active.
+ */
 Datum
 mtm_remove_member(PG_FUNCTION_ARGS)
 {
@@ -181,8 +190,9 @@ mtm_remove_member(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* ---- one that goes ---- */
+/* ---- removing a member ---- */
 
+/* Removes a member from the cluster.  "force" is for a lost member, which is not asked to agree. */
 void
 mtm_member_part(int id, bool force)
 {
@@ -209,7 +219,11 @@ mtm_member_part(int id, bool force)
 	mtm_member_put(id, row.name, row.conninfo, "parted");
 }
 
-/* part_node(name text, force bool) */
+/*
+ * part_node(name text, force bool)
+ *
+ * Removes the named member from the cluster.
+ */
 Datum
 mtm_part_node(PG_FUNCTION_ARGS)
 {
@@ -225,7 +239,11 @@ mtm_part_node(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* forget_member(name text): of one that was taken out; its number stays in use */
+/*
+ * forget_member(name text)
+ *
+ * Releases the name of a removed member.  Its ID is not reused.
+ */
 Datum
 mtm_forget_member(PG_FUNCTION_ARGS)
 {
@@ -245,13 +263,16 @@ mtm_forget_member(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* ---- addresses ---- */
+/* ---- changing a member's connection string ---- */
 
 void
 mtm_member_alter(int id, const char *conninfo)
 {
 	Row			row = get_by_id(id);
 
-	/* each node that this one does not reach has to be told, too: so nobody is asked */
+	/*
+	 * Do not ask the other nodes for agreement, because some may be unreachable until their connection
+	 * strings are fixed.  The change has to be made on each of those nodes as well.
+	 */
 	mtm_member_put(id, row.name, conninfo, row.state);
 }

@@ -1,13 +1,12 @@
 /*-------------------------------------------------------------------------
  *
  * page_digests.c
- *		A digest of each page of a file.  Also a part of the command mtm.
+ *		Computes a digest of each page of a file.  This file is also compiled into the mtm command.
  *
- * All of a database is read once.  What the system's cache does not have goes past it, where
- * the file system can do that: it would push out what the server needs, and what is to be
- * compared next.
+ * A rebuild reads the whole database once.  Data that is not in the kernel's page cache is read with
+ * O_DIRECT if the file system supports that.  Caching it would evict pages that the server needs, and
+ * pages that we have yet to compare.
  *
- *-------------------------------------------------------------------------
  */
 #include "page_digests.h"
 
@@ -20,11 +19,15 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-/* Still in the processor's cache when it is digested */
+/* Size of a buffered read; small enough for the data to stay in the CPU cache until it is digested */
 #define READ_BYTES	((int64_t) 32 * MTM_DIGEST_PAGE)
-/* Nobody reads ahead past the cache; and a commit may have to wait for that much */
+
+/*
+ * Size of a direct read.  It is large because the kernel does no read-ahead for O_DIRECT, but limited
+ * because a commit's flush may have to wait behind it.
+ */
 #define PIECE_BYTES	((int64_t) 256 * MTM_DIGEST_PAGE)
-/* No system has smaller pages */
+/* Lower bound on the size of a memory page on any platform */
 #define SYSTEM_PAGE	4096
 
 static int64_t
@@ -34,8 +37,9 @@ smaller(int64_t a, int64_t b)
 }
 
 /*
- * For a piece; NULL: no memory.  A process has one, and keeps it.  In a huge page it is one
- * segment for the disk instead of hundreds, and one page for the kernel to pin.
+ * Returns the process's buffer of PIECE_BYTES, which is never freed, or NULL if out of memory.  We ask
+ * for a huge page, so that a direct read needs one I/O segment instead of hundreds, and the kernel pins
+ * only one page.
  */
 static unsigned char *
 piece_buffer(void)
@@ -47,7 +51,7 @@ piece_buffer(void)
 	return buf;
 }
 
-/* Less than len only where the file ends */
+/* Reads len bytes, or fewer at the end of the file.  Returns the number read, or -1 on error. */
 static int64_t
 read_fully(int fd, unsigned char *buf, int64_t len, int64_t offset)
 {
@@ -67,7 +71,7 @@ read_fully(int fd, unsigned char *buf, int64_t len, int64_t offset)
 	return have;
 }
 
-/* In doubt it is */
+/* Is the whole range in the kernel's page cache?  If we cannot tell, we assume that it is. */
 static bool
 is_cached(int fd, int64_t offset, int64_t len)
 {
@@ -87,7 +91,10 @@ is_cached(int fd, int64_t offset, int64_t len)
 	return cached;
 }
 
-/* False: not in this way.  The kernel writes out first what has changed in its cache */
+/*
+ * Reads a range with O_DIRECT.  Returns false if that fails or is incomplete.  The data is not stale,
+ * because the kernel first writes out any dirty cached pages of the range.
+ */
 static bool
 read_past_cache(int fd, unsigned char *buf, int64_t len, int64_t offset)
 {
@@ -104,7 +111,7 @@ read_past_cache(int fd, unsigned char *buf, int64_t len, int64_t offset)
 static bool
 digest_pages(EVP_CIPHER_CTX *cipher, const unsigned char *data, int64_t len, unsigned char *digests)
 {
-	/* always the same: nobody sees a digest who does not have the key */
+	/* A constant IV is safe here, because the digests are shown only to a caller that already has the key. */
 	static const unsigned char iv[12] = {0};
 
 	for (int64_t at = 0; at < len; at += MTM_DIGEST_PAGE, digests += MTM_DIGEST_BYTES)
@@ -120,7 +127,7 @@ digest_pages(EVP_CIPHER_CTX *cipher, const unsigned char *data, int64_t len, uns
 	return true;
 }
 
-/* Returns how many bytes the file had of it; -1: see errno */
+/* Digests up to PIECE_BYTES of the file.  Returns the number of bytes read, or -1 with errno set. */
 static int64_t
 digest_piece(EVP_CIPHER_CTX *cipher, int fd, unsigned char *buf, int64_t offset, int64_t len, unsigned char *digests)
 {
@@ -167,7 +174,7 @@ mtm_digest_file(int fd, int64_t offset, int64_t end, const unsigned char *key, u
 			break;
 	}
 	EVP_CIPHER_CTX_free(cipher);
-	/* a connection with TLS would take them for its own */
+	/* Clear OpenSSL's error queue, or a TLS connection of this process would mistake our errors for its own. */
 	ERR_clear_error();
 	errno = error;
 	return error == 0 ? offset : -1;

@@ -1,14 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * preload.c
- *		The library has to be the first of shared_preload_libraries, and to stay there.
+ *		Checks that multimaster is, and remains, the first entry of shared_preload_libraries.
  *
- * A node that starts without it is an ordinary server, and nothing of ours runs to say so:
- * it takes writes that stay there.  The manuals of other extensions have the setting replaced,
- * not added to.  That gets a warning and no error, because it is also how a node is
- * repaired by hand.
+ * A node that starts without the library is an ordinary server.  It accepts writes without replicating
+ * them, and none of our code runs to warn about that.  This happens easily, because the manuals of other
+ * extensions tell users to overwrite the setting rather than add to it.  Such an ALTER SYSTEM gets only
+ * a warning, because removing the library is also how a node is repaired by hand.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -21,8 +20,8 @@
 #define SETTING		"shared_preload_libraries"
 
 /*
- * Other libraries' commit callbacks run before ours only if ours was
- * registered first (the list is last-in, first-out).
+ * Refuses to start unless multimaster is the first preloaded library.  Transaction callbacks run in
+ * reverse order of registration, and those of other libraries must run before ours.
  */
 void
 mtm_preload_check_order(void)
@@ -38,7 +37,10 @@ mtm_preload_check_order(void)
 				 errhint("Set shared_preload_libraries = 'multimaster, ...'.")));
 }
 
-/* What the next start will find; mistakes in the files are not told here */
+/*
+ * Returns the value that the configuration files give for the next start.  Errors in the files are not
+ * reported.
+ */
 static const char *
 setting_in_files(void)
 {
@@ -71,6 +73,7 @@ warn_unless_first(const char *setting)
 			 errhint("ALTER SYSTEM SET shared_preload_libraries = multimaster, ... with each library as a value of its own.")));
 }
 
+/* Utility hook that warns if ALTER SYSTEM on a node removes the library or puts another one before it */
 void
 mtm_preload_utility(MtmUtility *call)
 {
@@ -88,7 +91,11 @@ mtm_preload_utility(MtmUtility *call)
 	before = setting_in_files();
 	mtm_utility_next(call);
 	after = setting_in_files();
-	/* files that never had it are no news: the server's command line does */
+
+	/*
+	 * Warn only if the value has changed.  The files may never have had it, if it is on the server's
+	 * command line.
+	 */
 	if (strcmp(before, after) != 0)
 		warn_unless_first(after);
 }

@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * rebuild.c
- *		mtm.page_digests(): the side of the node that "mtm node rebuild" copies.
+ *		mtm.page_digests(), which "mtm node rebuild" calls on the node that it copies.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -21,7 +20,12 @@
 
 PG_FUNCTION_INFO_V1(mtm_page_digests);
 
-/* page_digests(path text, key bytea): NULL if there is no such file */
+/*
+ * page_digests(path text, key bytea)
+ *
+ * Returns the length of a file in the data directory and the digests of its pages, or NULL if it does
+ * not exist.
+ */
 Datum
 mtm_page_digests(PG_FUNCTION_ARGS)
 {
@@ -43,7 +47,7 @@ mtm_page_digests(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the key must have %d bytes", MTM_DIGEST_KEY_BYTES)));
-	/* a named pipe would wait for a writer */
+	/* Without O_NONBLOCK, opening a named pipe would block until it has a writer. */
 	fd = OpenTransientFile(path, O_RDONLY | O_NONBLOCK);
 	if (fd < 0 && errno == ENOENT)
 		PG_RETURN_NULL();
@@ -52,7 +56,7 @@ mtm_page_digests(PG_FUNCTION_ARGS)
 				(errcode_for_file_access(),
 				 errmsg("could not open file \"%s\" for reading: %m", path)));
 
-	/* what it grows by meanwhile is in the WAL, as for a base backup */
+	/* We can ignore data that is appended from now on.  As with any base backup, WAL replay restores it. */
 	digests = palloc(VARHDRSZ + mtm_digest_pages(st.st_size) * MTM_DIGEST_BYTES);
 	while (length == asked && asked < st.st_size)
 	{
