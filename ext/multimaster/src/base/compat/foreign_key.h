@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * foreign_key.h
- *		What the catalog says of a foreign key.
+ *		Reads foreign keys from the catalog, in any supported version of PostgreSQL.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef MTM_COMPAT_FOREIGN_KEY_H
 #define MTM_COMPAT_FOREIGN_KEY_H
@@ -12,7 +11,7 @@
 #include "pg_config_manual.h"
 #include "utils/rel.h"
 
-/* FOREIGN KEY (..., PERIOD column) */
+/* Is this a temporal key, as in FOREIGN KEY (..., PERIOD column)? */
 #if PG_VERSION_NUM >= 180000
 #define mtm_has_period(constraint)	((constraint)->conperiod)
 #else
@@ -36,8 +35,11 @@ mtm_enforced_foreign_keys(Relation rel)
 	return keys;
 }
 
-/* Columns of both sides, and the operators "parent = child"; set: those that ON DELETE SET names, if
- * not all */
+/*
+ * Extracts a foreign key's n referencing and referenced columns, and its "parent = child" operators.
+ * "set" receives the columns listed in ON DELETE SET NULL or SET DEFAULT; *n_set is 0 if there is no
+ * such list.
+ */
 static inline void
 mtm_read_foreign_key(HeapTuple constraint, int *n, AttrNumber *child, AttrNumber *parent, Oid *equality, int *n_set,
 					 AttrNumber *set)

@@ -13,14 +13,14 @@
 #include "storage/bufmgr.h"
 #include "utils/rel.h"
 
-/* Pins the buffer, if it still has that page of the table */
+/* Pins the buffer and returns true, if it still holds the given block of the table */
 #if PG_VERSION_NUM >= 160000
 #define mtm_pin_recent(rel, block, buffer)	ReadRecentBuffer((rel)->rd_locator, MAIN_FORKNUM, block, buffer)
 #else
 #define mtm_pin_recent(rel, block, buffer)	ReadRecentBuffer((rel)->rd_node, MAIN_FORKNUM, block, buffer)
 #endif
 
-/* False: somebody else has changed the row, or is about to */
+/* Updates a heap tuple without waiting.  Returns false if another transaction has changed or locked it. */
 static inline bool
 mtm_heap_update(Relation relation, ItemPointer tid, HeapTuple tuple)
 {

@@ -1,21 +1,20 @@
 /*-------------------------------------------------------------------------
  *
  * wal_writer.h
- *		Commits that nobody waits for on disk, and the WAL writer.
+ *		Keeps asynchronous commits from waking the WAL writer too often.
  *
- * Up to PostgreSQL 16 each asynchronous commit wakes the WAL writer as soon as a
- * page is full: a change of process or two for every transaction.  Version 17
- * wakes it when wal_writer_flush_after has come together, and so does this.
+ * Up to PostgreSQL 16, every asynchronous commit wakes the WAL writer as soon as a WAL page is full.
+ * That costs one or two context switches per transaction.  PostgreSQL 17 wakes it only when
+ * wal_writer_flush_after has accumulated, and this file gives older versions the same behavior.
  *
- * PostgreSQL finds the process to wake in ProcGlobal.  While that points to a dummy
- * latch, others' asynchronous commits do not wake it, either: they are flushed
- * when it looks by itself, after wal_writer_delay, as it does for a while after
- * each wake-up that gave it something to do.
+ * PostgreSQL finds the WAL writer's latch through a pointer in ProcGlobal, which we redirect to a dummy
+ * latch during our commit.  In that interval, the asynchronous commits of other processes do not wake
+ * the WAL writer either.  They are still flushed within wal_writer_delay, because it keeps polling at
+ * that rate for a while after each wakeup that gave it work.
  *
  * The pointer must never go back to NULL: XLogSetAsyncXactLSN() tests it and then
  * uses it without a lock, and the compiler may load it twice.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef MTM_COMPAT_WAL_WRITER_H
 #define MTM_COMPAT_WAL_WRITER_H
@@ -26,21 +25,29 @@
 #include "storage/proc.h"
 #include "utils/timestamp.h"
 
-/* When it was last woken; protected by whatever lets one process at a time commit so */
+/*
+ * When we last let a commit wake the WAL writer.  The caller must ensure that only one process commits
+ * at a time.
+ */
 typedef struct MtmWalWriterWoken
 {
 	TimestampTz at;
 	XLogRecPtr	lsn;
-	Latch		dummy;			/* zeroed and never owned: setting it wakes nobody */
+	Latch		dummy;			/* zeroed and never owned, so setting it wakes no process */
 } MtmWalWriterWoken;
 
 #if PG_VERSION_NUM < 170000
 
-/* It sleeps soundly only after many delays without work */
+/*
+ * Longest time between wakeups.  The WAL writer hibernates only after many idle cycles, so this keeps it
+ * polling.
+ */
 #define MTM_WAL_WRITER_REST_MS	200
 
-/* Before the commit record is written.  What it returns is for mtm_wal_writer_show(), which
- * has to follow in any case. */
+/*
+ * Hides the WAL writer's latch, unless a wakeup is due.  Call this before the commit record is written.
+ * The result must be passed to mtm_wal_writer_show() afterwards, even if the commit fails.
+ */
 static inline Latch *
 mtm_wal_writer_hide(MtmWalWriterWoken *woken, TimestampTz now)
 {
@@ -63,7 +70,7 @@ mtm_wal_writer_hide(MtmWalWriterWoken *woken, TimestampTz now)
 static inline void
 mtm_wal_writer_show(Latch *hidden)
 {
-	/* a new one may have come meanwhile */
+	/* Restore the pointer, unless a new WAL writer has started and installed its own latch. */
 	if (hidden != NULL && ProcGlobal->walwriterLatch->owner_pid == 0)
 		ProcGlobal->walwriterLatch = hidden;
 }

@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * link_cause.c
- *		Which links between the members are broken, and why this node's are.
+ *		Tracks which links between members are broken, and why this node's links are down.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -16,7 +15,7 @@
 /* A running member reports its links at least this often, and reconnects within this time */
 #define REPORT_MS	(2000 + 2 * (uint64) mtm_heartbeat_send_timeout)
 
-/* libpq's messages have several lines */
+/* Copies a message as a single line, collapsing white space. libpq's messages can span several lines. */
 static void
 copy_line(char *to, size_t size, const char *from)
 {
@@ -31,7 +30,7 @@ copy_line(char *to, size_t size, const char *from)
 		else if (n > 0 && to[n - 1] != ' ')
 			to[n++] = ' ';
 	}
-	/* no half character of UTF-8 where it was cut */
+	/* If the message was truncated inside a UTF-8 character, remove the partial character. */
 	if (*from != '\0' && ((unsigned char) *from & 0xC0) == 0x80)
 	{
 		while (n > 0 && ((unsigned char) to[n - 1] & 0xC0) == 0x80)
@@ -66,7 +65,10 @@ mtm_link_works(int id)
 	LWLockRelease(mtm_shared->status_lock);
 }
 
-/* This node, and the members that it is connected to or has disconnected from by its own choice */
+/*
+ * Returns the set of links that this node reports: itself, the members that it is connected to, and
+ * those from which it has deliberately disconnected.
+ */
 static uint32
 own_links(void)
 {
@@ -80,9 +82,10 @@ own_links(void)
 }
 
 /*
- * Sets each online member's broken_links: the voters that it misses although they are running.
- * The members do not notice a start or a stop at the same moment, so there must be evidence
- * that both ends were running well after the link was first missed.
+ * Sets each online member's broken_links to the voters that are running but that it is not connected to.
+ *
+ * Members do not all notice a start or a stop at the same moment.  A link therefore counts as broken
+ * only if there is evidence that both ends were running well after it was first reported missing.
  */
 void
 mtm_links_review(void)

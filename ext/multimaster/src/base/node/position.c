@@ -1,35 +1,33 @@
 /*-------------------------------------------------------------------------
  *
  * position.c
- *		Up to which log entry recovery finds the database.
+ *		Records in the WAL which Raft log entry the database has applied last (its "position").
  *
- * The position has to be durable with the commit itself: an entry that was applied
- * must not be applied again, nor one be left out.
+ * The position must become durable atomically with the commit.  After a crash, no entry may be applied
+ * twice, and none may be skipped.
  *
- * P1. The progress of a replication origin is the position.  Commit records of the
- *	   applier carry it.  In the memory of a running server it is always exact, and
- *	   so it is after a clean shutdown.
- * P2. With wal_level = logical there may be subscribers that ask for changes without
- *	   an origin.  These are to get what this node's own clients write, also when
- *	   the applier commits it after a crash or a cancel.  Such a commit record
- *	   has no origin.  Before it, under the same transaction id, stands a note:
- *	   the index and that id, as the progress of another origin.  The entry is applied
- *	   if the transaction has committed.
- * P3. There are two notes, written in turns, so that the one of the last commit stays
- *	   until the next is there.  One whose transaction fails is overwritten by the next
- *	   one; the applier does that entry, and P1 holds for it.
- * P4. A note has room for the low half of the index only, and its transaction id means
- *	   something for a limited time.  So the position is settled when the server has
- *	   started, and every SETTLE_ENTRIES: the WAL says it by P1, and the notes go.
- * P5. An earlier release reads P1 only.  So there are no notes before the SQL objects
- *	   are those of NOTES_SINCE.
- * P6. What PREPARE TRANSACTION and COMMIT PREPARED write has an origin in any case: a
- *	   subscriber gets both, or neither.
+ * P1. The position is stored as the progress of a replication origin, which the applier's commit records
+ *     carry.  The value in memory is always exact on a running server, and so is the saved value after a
+ *     clean shutdown.
+ * P2. With wal_level = logical, a subscriber can choose to receive only changes without an origin.  It
+ *     must receive what this node's own clients write, even if the applier commits it after a crash or a
+ *     cancel.  Such a commit record therefore has no origin.  It is preceded by a "note" in the same
+ *     transaction: a WAL record that stores the log index and the XID as the progress of another origin.
+ *     The entry counts as applied if that XID has committed.
+ * P3. Two notes are used alternately, so that the note of the last commit survives until the next
+ *     commit.  If a transaction fails, the next one overwrites its note.  The applier then applies that
+ *     entry, and P1 holds for it.
+ * P4. A note has room for only the low 32 bits of the index, and its XID is meaningful only for a
+ *     limited time.  So at server start and every SETTLE_ENTRIES entries, we "settle" the position: we
+ *     write it to the WAL as in P1, and clear the notes.
+ * P5. Older releases read only the origin of P1.  Notes are therefore not used until the extension's SQL
+ *     objects have been updated to NOTES_SINCE.
+ * P6. The records of PREPARE TRANSACTION and COMMIT PREPARED always have an origin, so that a subscriber
+ *     receives either both or neither.
  *
- * The notes' origins have numbers of their own, from the end that PostgreSQL never gets
- * to: the consensus worker needs them, and cannot read the catalog where their names are.
+ * The origins of the notes have fixed IDs at the top of the range, which PostgreSQL never reaches when
+ * it assigns IDs.  The consensus worker needs them, and it cannot look up their names in the catalog.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -68,10 +66,10 @@ static const Note notes[] = {
 
 typedef struct Position
 {
-	/* Written by the applier, read without lock */
+	/* Do the notes' origins exist?  Written by the applier, and read without a lock. */
 	volatile bool has_notes;
-	/* Of who is in its turn (turn.c, T1), without lock */
-	int			last;			/* note of the last commit that has one */
+	/* These need no lock.  Only the process whose turn it is in the commit order uses them (turn.c, T1). */
+	int			last;			/* index in notes[] of the last committed note */
 	uint64		settled;
 } Position;
 
@@ -92,7 +90,10 @@ mtm_position_init(void)
 static bool
 has_committed(TransactionId xid)
 {
-	/* in this order: on a standby, it is visible then */
+	/*
+	 * Test in this order, as visibility checks do, so that on a standby a true result means that the
+	 * transaction's changes are visible.
+	 */
 	return !TransactionIdIsInProgress(xid) && TransactionIdDidCommit(xid);
 }
 
@@ -103,14 +104,20 @@ mtm_position_applied(RepOriginId origin)
 	uint64		settled;
 	uint64		applied;
 
-	/* settling writes them in the other order */
+	/*
+	 * Read the notes before the main origin, because mtm_position_settle() writes them in the opposite
+	 * order.
+	 */
 	for (int i = 0; i < lengthof(notes); i++)
 		progress[i] = (uint64) replorigin_get_progress(notes[i].origin, false);
 	settled = applied = (uint64) replorigin_get_progress(origin, false);
 
 	for (int i = 0; i < lengthof(notes); i++)
 	{
-		/* P4 */
+		/*
+		 * P4: a note has only the low 32 bits of its index, so compute its distance from the settled
+		 * position.
+		 */
 		int32		ahead = (int32) ((uint32) (progress[i] >> 32) - (uint32) settled);
 
 		if (progress[i] != 0 && ahead > 0 && settled + ahead > applied &&
@@ -146,7 +153,7 @@ mtm_position_reset(RepOriginId origin)
 	clear_notes();
 }
 
-/* ---- the notes' origins ---- */
+/* ---- creating and dropping the origins of the notes ---- */
 
 static void
 create_origin(Relation rel, const Note *note)
@@ -168,7 +175,7 @@ prepare_notes(void)
 	Relation	rel;
 
 	if (mtm_release_of_objects() < NOTES_SINCE)
-		return false;			/* P5 */
+		return false;			/* P5: an older release could not read notes */
 
 	rel = table_open(ReplicationOriginRelationId, ExclusiveLock);
 	for (int i = 0; i < lengthof(notes); i++)
@@ -182,7 +189,7 @@ prepare_notes(void)
 					(errcode(ERRCODE_DUPLICATE_OBJECT),
 					 errmsg("replication origin \"%s\" was not made by multimaster", notes[i].name),
 					 errhint("Drop it with pg_replication_origin_drop().")));
-		/* takes one of the places that there are for the progress of origins */
+		/* Reserve a slot for the origin's progress now, so that a commit cannot fail for lack of one. */
 		if (replorigin_get_progress(notes[i].origin, false) == InvalidXLogRecPtr)
 			replorigin_advance(notes[i].origin, InvalidXLogRecPtr, InvalidXLogRecPtr, true, false);
 	}
@@ -242,7 +249,7 @@ mtm_position_drop_notes(void)
 	}
 }
 
-/* ---- in the turn ---- */
+/* ---- called by the process whose turn it is to commit ---- */
 
 void
 mtm_position_begin(RepOriginId origin, uint64 index)
@@ -258,7 +265,7 @@ mtm_position_note(uint64 index, TransactionId xid)
 
 	if (!position->has_notes || !TransactionIdIsValid(xid))
 		return false;
-	record.node_id = notes[1 - position->last].origin;	/* P3 */
+	record.node_id = notes[1 - position->last].origin;	/* P3: keep the note of the last commit */
 	record.remote_lsn = (XLogRecPtr) (index << 32 | xid);
 	record.force = true;
 
@@ -277,8 +284,8 @@ mtm_position_note(uint64 index, TransactionId xid)
 		lsn = XLogInsert(RM_REPLORIGIN_ID, XLOG_REPLORIGIN_SET);
 
 		/*
-		 * A checkpoint flushes the WAL up to lsn before it saves the note.  Else
-		 * recovery could find a note whose transaction id is given out once more.
+		 * Passing lsn makes a checkpoint flush the WAL up to it before saving the note.  Otherwise
+		 * recovery could find a note whose XID is later assigned to another transaction.
 		 */
 		replorigin_advance(record.node_id, record.remote_lsn, lsn, true, false);
 	}
@@ -290,7 +297,7 @@ mtm_position_note(uint64 index, TransactionId xid)
 	return true;
 }
 
-/* In a callback of the commit: nothing here can fail */
+/* This runs in a commit callback, so nothing here may fail. */
 void
 mtm_position_noted(uint64 index, XLogRecPtr commit_lsn)
 {

@@ -1,17 +1,17 @@
 /*-------------------------------------------------------------------------
  *
  * unstarted.c
- *		Is this server a node?  Also while its consensus worker has not started.
+ *		Recognizes a server that is a node but whose consensus worker has not started.
  *
- * Shared memory has a node's number only when the worker has read the node file and saved
- * its next epoch.  With a full disk or a damaged or lost file, that takes until somebody helps.
+ * The node ID appears in shared memory only after the worker has read the node file and saved its next
+ * epoch.  If the disk is full, or a file is damaged or lost, that does not happen until an administrator
+ * intervenes.
  *
- * U1. The node file makes a server a node, not the number in shared memory.  Nobody is
- *	   told that such a server is in no cluster, and nothing makes it one of another
- *	   cluster: that would remove its log and its votes.
- * U2. A standby is none, although it gets its node file before its recovery ends (copied.c, C4).
+ * U1. A server is a node if it has a node file, even while shared memory has no node ID.  We never
+ *     report that such a server is not in a cluster.  Nor may it join another cluster, which would
+ *     remove its Raft log and its votes.
+ * U2. A standby is not a node, although it gets its node file before its recovery ends (copied.c, C4).
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -23,7 +23,10 @@
 #include "shared.h"
 #include "unstarted.h"
 
-/* No error for a bad file: who asks is to learn what is wrong with it from the worker */
+/*
+ * Reads the node ID and cluster ID from the node file.  A bad file yields zeros instead of an error,
+ * because the user should see the worker's own error about it.
+ */
 static MtmUnstarted
 peek_at_node_file(void)
 {

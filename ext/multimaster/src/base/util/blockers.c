@@ -1,10 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * blockers.c
- *		Deadlocks that PostgreSQL does not see, since one of those who wait is in no queue
- *		for a lock: it waits for something of ours.  That one has to look by itself.
+ *		Finds the processes that wait, directly or indirectly, for a given process's heavyweight
+ *		locks.
  *
- *-------------------------------------------------------------------------
+ * PostgreSQL cannot detect a deadlock in which one process waits for something of ours, because that
+ * process is not in any lock's wait queue.  It must check for such a deadlock itself, using these
+ * functions.
+ *
  */
 #include "postgres.h"
 
@@ -22,7 +25,10 @@ group_of(const PGPROC *proc)
 	return mtm_procno(proc->lockGroupLeader != NULL ? proc->lockGroupLeader : proc);
 }
 
-/* Adds those who wait for a member of the set, as a holder or ahead in the queue.  Returns whether there were any. */
+/*
+ * Adds to the set the waiters for this lock that are blocked by a process in the set, which either holds
+ * the lock or is ahead of them in the queue.  Returns true if any was added.
+ */
 static bool
 add_waiters(LOCK *lock, bool *set)
 {
@@ -45,7 +51,10 @@ add_waiters(LOCK *lock, bool *set)
 	return added;
 }
 
-/* Each pass reads every queue once.  pg_blocking_pids() would take the square of a queue's length for each waiter. */
+/*
+ * Each pass reads every wait queue once.  Calling pg_blocking_pids() instead would take time quadratic
+ * in the queue's length for each waiter.
+ */
 bool *
 mtm_waiters_of(const PGPROC *holder)
 {

@@ -1,20 +1,22 @@
 /*-------------------------------------------------------------------------
  *
  * blockers.h
- *		Who waits for this process?
+ *		Finds the processes that wait, directly or indirectly, for a given process's heavyweight
+ *		locks.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef MTM_BLOCKERS_H
 #define MTM_BLOCKERS_H
 
 #include "postgres.h"
 
-/* Does that process wait for a lock of this one, if only through others? */
+/* Is process "pid" waiting for a lock of the current process, directly or through other waiters? */
 extern bool mtm_waits_for_me(int pid);
-/* ... or for a lock of that other process? */
+
+/* Is process "pid" waiting for a lock of process "holder", directly or through other waiters? */
 extern bool mtm_waits_for(int pid, int holder);
-/* The same for all processes at once: a palloc'd array by pgprocno */
+
+/* Returns a palloc'd array, indexed by pgprocno, that is true for each process that waits for "holder" */
 struct PGPROC;
 extern bool *mtm_waiters_of(const struct PGPROC *holder);
 

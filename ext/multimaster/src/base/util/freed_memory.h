@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * freed_memory.h
- *		For processes that take and free the same memory again and again.
+ *		Tunes malloc() for processes that repeatedly allocate and free the same amount of memory.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef MTM_FREED_MEMORY_H
 #define MTM_FREED_MEMORY_H
@@ -15,8 +14,9 @@
 #define MTM_KEPT_FREE_BYTES		(4 * 1024 * 1024)
 
 /*
- * Else the C library gives the buffers of each large entry, and the executor state of
- * each batch, back to the system, and every page of the next one is a fault.
+ * Makes glibc keep freed memory for reuse.  By default it would return the buffers of each large entry
+ * and the executor state of each batch to the kernel, and the next entry or batch would take a page
+ * fault for every page.
  */
 static inline void
 mtm_keep_freed_memory(void)

@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * libraries.c
- *		Where a list of libraries, as in shared_preload_libraries, has multimaster.
+ *		Finds multimaster in a list of libraries such as shared_preload_libraries.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 

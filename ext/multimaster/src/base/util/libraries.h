@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * libraries.h
- *		Where a list of libraries, as in shared_preload_libraries, has multimaster.
+ *		Finds multimaster in a list of libraries such as shared_preload_libraries.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef MTM_LIBRARIES_H
 #define MTM_LIBRARIES_H
@@ -12,10 +11,13 @@
 
 #include "nodes/pg_list.h"
 
-/* Without their directories; NIL also for a list that is none */
+/*
+ * Splits the setting into library names, without their directories.  Returns NIL if it is empty or
+ * malformed.
+ */
 extern List *mtm_libraries_of(const char *setting);
 
-/* The first of them that is multimaster, or loads it; NULL: none does */
+/* Returns the first name that is multimaster or bdr, which loads multimaster; NULL if there is none */
 extern const char *mtm_libraries_find_ours(const List *names);
 
 #endif							/* MTM_LIBRARIES_H */

@@ -1,15 +1,16 @@
 /*-------------------------------------------------------------------------
  *
  * pulse.c
- *		A signal that shows that a process runs, and an alarm that does not depend on the time of day.
+ *		A liveness probe for processes, and a periodic timer that does not depend on the wall clock.
  *
- * Every process counts this signal in its handler.  One that is busy or sleeping does so at once, but
- * one that is suspended, or blocked in the kernel by a disk, does not.
+ * Both use one signal, the "pulse", which every process counts in its signal handler.  A process that is
+ * busy or sleeping handles it at once.  One that is suspended, or blocked in the kernel by a disk, does
+ * not.
  *
- * Processes that apply also get it from a timer of their own, once a second.  PostgreSQL's timeouts
- * take an hour longer when the clock is set back an hour, and all commits of the node would wait that long.
+ * Processes that apply changes also receive the signal once a second from a monotonic timer.
+ * PostgreSQL's timeouts use the wall clock, so they fire an hour late if the clock is set back an hour.
+ * All commits on the node would then wait that long.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -26,10 +27,10 @@
 #include "shared_area.h"
 #include "waits.h"
 
-/* PostgreSQL has no use for it, and debuggers pass it on */
+/* PostgreSQL does not use this signal, and debuggers pass it on without stopping */
 #define PULSE_SIGNAL	SIGVTALRM
 
-static volatile uint32 *counts = NULL;	/* in shared memory, by pgprocno */
+static volatile uint32 *counts = NULL;	/* signals received, by pgprocno; in shared memory */
 static void (*volatile callback) (void) = NULL;
 
 static void
@@ -43,7 +44,7 @@ handle_pulse(int signo, siginfo_t *info, void *context)
 		return;
 	if (callback != NULL)
 		callback();
-	/* it may be overdue; if not, an early look for a deadlock does no harm */
+	/* The deadlock timeout may be overdue.  If it is not, an early deadlock check does no harm. */
 	if (get_timeout_active(DEADLOCK_TIMEOUT))
 		CheckDeadLockAlert();
 	SetLatch(MyLatch);
@@ -62,7 +63,7 @@ mtm_pulse_init(void)
 	const struct sigaction action = {.sa_sigaction = handle_pulse,.sa_flags = SA_SIGINFO | SA_RESTART};
 
 	mtm_shared_area_add("multimaster pulses", 0, sizeof(uint32), init_memory);
-	/* the postmaster's children inherit it */
+	/* The postmaster's children inherit the handler. */
 	if (sigaction(PULSE_SIGNAL, &action, NULL) != 0)
 		elog(FATAL, "could not install a signal handler: %m");
 }

@@ -1,23 +1,28 @@
 /*-------------------------------------------------------------------------
  *
  * pulse.h
- *		A signal that shows that a process runs, and an alarm that does not depend on the time of day.
+ *		A liveness probe for processes, and a periodic timer that does not depend on the wall clock.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef MTM_PULSE_H
 #define MTM_PULSE_H
 
-/* In _PG_init() */
+/* Requests shared memory and installs the signal handler; called from _PG_init() */
 extern void mtm_pulse_init(void);
 
-/* Returns a number that will differ at a later call, if the process runs in between */
+/*
+ * Signals the process, and returns a counter.  A later call returns a different value if the process has
+ * run since.
+ */
 extern uint32 mtm_pulse_probe(int procno);
 
-/* Once in a process.  From now on its latch is set, and no lock wait sleeps through deadlock_timeout. */
+/*
+ * Starts this process's timer; call it only once.  Every second, the timer sets the latch and, during a
+ * lock wait, triggers a pending deadlock check.
+ */
 extern void mtm_pulse_begin(void);
 
-/* The alarm also calls this, in its signal handler */
+/* Registers a function for the timer to call.  It runs in the signal handler. */
 extern void mtm_pulse_call(void (*function) (void));
 
 #endif							/* MTM_PULSE_H */

@@ -1,13 +1,12 @@
 /*-------------------------------------------------------------------------
  *
  * release.c
- *		Which release something is of.
+ *		Determines the release of the extension's SQL objects.
  *
- * What all nodes have to know, and what none may forget by going back to an earlier
- * release, begins with the SQL objects of the release that brings it: ALTER EXTENSION
- * UPDATE asks every member first.
+ * Some features need the support of all nodes, or must not be lost by downgrading a node.  Such a
+ * feature is enabled only when the SQL objects have been updated to the release that introduced it.
+ * That is safe because ALTER EXTENSION UPDATE first checks the release of every member.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -26,7 +25,7 @@
 
 #define EXTENSION	"multimaster"
 
-/* The objects were seen committed in this release, and there is no way back */
+/* Highest committed release that we have seen.  It can be cached because the extension cannot be downgraded. */
 static uint32 at_least = 0;
 
 uint32
@@ -38,7 +37,7 @@ mtm_release_of(const char *version)
 	return sscanf(version, "%u.%u", &major, &minor) == 2 ? major * 10000 + minor * 100 : 0;
 }
 
-/* *committed: not by this transaction */
+/* Reads the release from pg_extension.  Sets *committed to false if the current transaction wrote that row. */
 static uint32
 read_release(bool *committed)
 {
@@ -83,7 +82,11 @@ mtm_objects_are_since(uint32 release)
 
 	if (at_least >= release)
 		return true;
-	/* the caller may have waited for the update, without a lock that would tell */
+
+	/*
+	 * The caller may have waited for the update without taking a lock, so no invalidation may have been
+	 * processed.
+	 */
 	InvalidateCatalogSnapshot();
 	now = read_release(&committed);
 	if (committed)
