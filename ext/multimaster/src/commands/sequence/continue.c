@@ -1,12 +1,12 @@
 /*-------------------------------------------------------------------------
  *
  * continue.c
- *		Where a sequence goes on that has got a new file without RESTART.
+ *		Sets the next value of a sequence that was rewritten without RESTART.
  *
- * PostgreSQL copies this node's page, and other nodes may have drawn what follows it.
- * The page is to stand as one server's would that had given all that was granted.
+ * When PostgreSQL gives a sequence a new file, it copies the state from this node's sequence page.
+ * Other nodes may already have used the values that follow.  We therefore set the page as if a single
+ * server had handed out all values that were granted to any node.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -22,7 +22,7 @@
 
 #include "sequence_private.h"
 
-/* The row of a catalog whose first column is relid, without this transaction's changes */
+/* Fetches the catalog row whose first column equals relid, as it was before this transaction's changes */
 static HeapTuple
 committed_row(Oid catalog, Oid index, Oid relid)
 {
@@ -62,7 +62,10 @@ in_range(int64 value, const MtmSequenceDef *def)
 	return value >= def->min && value <= def->max;
 }
 
-/* False: none, as at the beginning of a cycle */
+/*
+ * Sets *last to the last value granted to any node.  Returns false if there is none, as at the start of
+ * a cycle.
+ */
 static bool
 last_granted(const MtmPosition *pos, const MtmSequenceDef *def, int64 *last)
 {
@@ -84,12 +87,15 @@ mtm_sequence_continue(Oid relid, const char *nspname, const char *relname)
 	mtm_sequence_page(relid, &before, &page);
 	pos = mtm_position_claim(nspname, relname, &page);
 
-	/* no other node was granted anything beyond the page */
+	/* The page is already correct if no other node was granted values beyond it. */
 	if ((page.next == pos.next && page.exhausted == pos.exhausted) ||
 		mtm_block_version(relid, committed_class(relid)->relfilenode) == pos.version)
 		return;
 
-	/* blocks.c, B6 */
+	/*
+	 * An applier may have advanced a local table's sequence beyond all grants.  Never move it back
+	 * (blocks.c, B6).
+	 */
 	if (mtm_position_lead(&page, &before, pos.next) > 0 && mtm_sequence_of_local_table(relid))
 		return;
 
@@ -97,7 +103,10 @@ mtm_sequence_continue(Oid relid, const char *nspname, const char *relname)
 	{
 		MtmGrant	grant;
 
-		/* a whole step of the new increment, which its user may fill with numbers of his own */
+		/*
+		 * Continue one full new increment after the last granted value.  The application that got that
+		 * value may use the numbers in between, as with a pooled ID generator.
+		 */
 		pos = (MtmPosition) {.next = last};
 		(void) mtm_position_take(&pos, &def, 1, &grant);
 	}
