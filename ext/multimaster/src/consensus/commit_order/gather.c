@@ -1,32 +1,33 @@
 /*-------------------------------------------------------------------------
  *
  * gather.c
- *		Where nobody waits for them, entries gather before they are applied.
+ *		Lets log entries accumulate before they are applied, while no process is waiting for them.
  *
- * To be woken, to open tables and to commit costs the applier several times what a small
- * transaction's rows do.  So it may sleep between its batches, and is not woken for each entry.
+ * Waking up, opening tables and committing cost the applier several times as much as the rows of a small
+ * transaction.  On an idle node it therefore sleeps between batches, instead of being woken for each
+ * entry.
  *
- * G1. On a node that nobody uses: where many entries come, after a whole period in which no
- *	   session has logged in, run a query or committed here.  Any of these ends the sleep.
- * G2. Not unless a whole period has passed in which no session has waited for the applier,
- *	   and no entry came for which another node waits.  These end the sleep, too, and so does
- *	   a local transaction whose turn depends on the applier (turn.c, T3).
- * G3. Nothing depends on that: the sleep ends by itself.
- * G4. When G1 and G2 have held for LONG_UNUSED_MS, the node asks for the log less often
- *	   (core/order/order_send.c, S7).  What ends the sleep ends that, and wakes the worker.
+ * G1. The applier sleeps only if entries arrive frequently, and the node is unused: for a whole period,
+ *     no session has logged in, run a query or committed here.  Any of these events ends the sleep.
+ * G2. It also requires a whole period in which no session has waited for the applier, and no entry has
+ *     arrived that another node waits for.  These events end the sleep too, and so does a local
+ *     transaction that must wait for the applier before it can commit (turn.c, T3).
+ * G3. Correctness does not depend on these wakeups, because the sleep has a timeout.
+ * G4. When G1 and G2 have held for LONG_UNUSED_MS, the node asks the leader to send entries less often
+ *     (core/order/order_send.c, S7).  Any event that ends the sleep cancels that too, and wakes the
+ *     consensus worker.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
 #include "turn.h"
 
 #define PERIOD_MS		100
-/* G1 */
+/* G1: how long the applier sleeps on an unused node */
 #define UNUSED_MS		20
-/* With more time between transactions, hardly any would meet */
+/* If entries are further apart than this on average, sleeping would hardly make the batches larger */
 #define MOST_APART_MS	5
-/* G4 */
+/* G4: how long the node must be unused before it asks for entries less often */
 #define LONG_UNUSED_MS	500
 
 static void
@@ -49,14 +50,16 @@ end_sleep(bool awaited)
 		mtm_wake_worker();
 }
 
+/* Notes that a session is using this node, which ends the applier's sleep (G1) */
 void
 mtm_turn_note_use(void)
 {
-	/* a busy node's sessions only read this, but for once in a period */
+	/* Test the flag without the lock first.  On a busy node, it then has to be written only once per period. */
 	if (mtm_turn != NULL && !mtm_shared->node_used && !mtm_am_applier)
 		end_sleep(false);
 }
 
+/* Notes that a process or another node is waiting for the applier, which ends its sleep (G2) */
 void
 mtm_turn_hurry(void)
 {
@@ -64,6 +67,7 @@ mtm_turn_hurry(void)
 		end_sleep(true);
 }
 
+/* Called by the applier between batches.  Sleeps briefly if G1 and G2 allow it. */
 void
 mtm_turn_let_gather(void)
 {
@@ -91,7 +95,7 @@ mtm_turn_let_gather(void)
 		period_began_ms = now_ms;
 		applied_then = applied;
 	}
-	/* G1, G2 */
+	/* G1, G2: sleep only if the node is unused and no process waits for the applier. */
 	gather = was_unused && !mtm_shared->node_used && s->decided == applied &&
 		!was_awaited && !s->applier_awaited && pg_atomic_read_u32(&s->applied_waiters) == 0 &&
 		mtm_shared->node_state == ORDER_NODE_ONLINE;

@@ -1,28 +1,30 @@
 /*-------------------------------------------------------------------------
  *
  * group.c
- *		Group commit: while processors are short, proposals go into the log together.
+ *		Group commit: when the CPUs are saturated, proposals are appended to the log together.
  *
- * A round of messages and flushes takes as much of the processors as a small transaction
- * does, whatever it carries.  With a quick disk, one round follows the other and carries one
- * or two proposals, although sessions queue for a processor meanwhile.  So after it has taken
- * proposals the worker may begin a group: it takes the next ones when enough have come, or
- * their time is over.  Nobody wakes it before.  group_plan.c has size and time; sessions tell
- * it how long the kernel lets them wait.  The leader may count the other nodes'
- * proposals in (consensus/worker/deferred.c).
+ * A round of messages and flushes costs as much CPU time as a small transaction, however many proposals
+ * it carries.  With a fast disk, rounds follow each other immediately and carry only one or two
+ * proposals, even while sessions are queuing for a CPU.  So after it has taken proposals from the queue,
+ * the consensus worker may start a group: it leaves further proposals queued until enough have arrived
+ * or a timeout expires, and sessions do not wake it until then.
  *
- *	 no group --the worker has taken proposals--> group, room = size
- *	   --room is 0, or the time is over--> no group
+ * group_plan.c chooses the size and the timeout, from the run queue delays that sessions report.  On the
+ * leader, the proposals of other nodes can count toward the group too (consensus/worker/deferred.c).
+ * "room" is the number of proposals that the current group still waits for:
  *
- * G1. Only the worker begins a group, and it ends each by its own timer.  No proposal depends
- *	   on another session, and a new worker finds no group.
- * G2. A session puts its proposal into the queue, then takes room; the worker ends the
- *	   group, then reads the queue.  Whoever finds no room, or takes the last, wakes it.
- * G3. A proposal that waits is SUBMITTED: it can be withdrawn and refused as ever.
- * G4. What is large or has DDL ends the group, and so does an applier that waits for a
- *	   transaction in commit.
+ * 	 no group --the worker has taken proposals--> group, room = size
+ * 	   --room is 0, or the time is over--> no group
  *
- *-------------------------------------------------------------------------
+ * G1. Only the worker starts a group, and its own timer ends each one.  So no proposal depends on
+ *     another session, and a restarted worker finds no group in progress.
+ * G2. A session first queues its proposal and then decrements room; the worker first ends the group and
+ *     then reads the queue.  A session wakes the worker if it finds room at zero or brings it to zero,
+ *     so no proposal is missed.
+ * G3. A waiting proposal is in state SUBMITTED, and can be withdrawn or refused as usual.
+ * G4. A proposal that is large or contains DDL ends the group.  So does an applier that waits for a
+ *     committing transaction.
+ *
  */
 #include "postgres.h"
 
@@ -34,21 +36,21 @@
 #include "turn.h"
 
 #define PERIOD_MS			100
-/* What sessions have told of their waits counts for so long */
+/* How long the last reported run queue delay remains valid if no new report arrives */
 #define TOLD_MS				1000
-/* A session tells it after so many commits */
+/* A session reports its run queue delay after this many commits */
 #define TELL_AFTER			16
-/* G4 */
+/* G4: a proposal of this size or more ends the group */
 #define LARGE_BYTES			(16 * 1024)
 
-static int	max_commit_delay;	/* ms */
+static int	max_commit_delay;	/* in milliseconds */
 
-/* The worker's */
+/* Private state of the consensus worker */
 static struct group_plan plan = {.size = 1,.most = 1};
-static uint64 group_until_ms = 0;	/* 0: no group */
-static bool taken = false;		/* proposals, since the last group */
-static struct group_load load;	/* of this period, so far */
-static uint64 sessions = 0;		/* a bit for each; some may share one */
+static uint64 group_until_ms = 0;	/* deadline of the current group; 0 if there is none */
+static bool taken = false;		/* proposals were taken since the last mtm_group_begin() */
+static struct group_load load;	/* statistics of the current period */
+static uint64 sessions = 0;		/* bitmap of the sessions that proposed; collisions are possible */
 
 static bool
 may_wait(const struct wire_entry *entry)
@@ -57,21 +59,24 @@ may_wait(const struct wire_entry *entry)
 		wire_entry_plain_len(entry) < LARGE_BYTES;
 }
 
-/* false: there was none, or this was the last */
+/*
+ * Decrements room.  Returns true if the group still waits for more proposals, false if it is full or
+ * there is none.
+ */
 static bool
 take_room(void)
 {
 	pg_atomic_uint32 *room = &mtm_turn->group.room;
 	uint32		left;
 
-	pg_memory_barrier();		/* G2 */
+	pg_memory_barrier();		/* G2: queue the proposal before reading room */
 	left = pg_atomic_read_u32(room);
 	while (left > 0 && !pg_atomic_compare_exchange_u32(room, &left, left - 1))
 		;
 	return left > 1;
 }
 
-/* ---- sessions ---- */
+/* ---- functions for sessions ---- */
 
 void
 mtm_group_note_commit(void)
@@ -108,12 +113,12 @@ mtm_group_propose(const MtmProposal *head, const struct wire_entry *entry, const
 		mtm_wake_worker();
 }
 
-/* ---- the worker ---- */
+/* ---- functions for the consensus worker ---- */
 
 static void
 note_proposal(int origin, uint64 number)
 {
-	/* sessions' numbers follow each other; those of each node begin at another bit */
+	/* Process numbers are consecutive on each node, so give each node a different offset in the bitmap. */
 	sessions |= UINT64CONST(1) << ((mtm_txn_number_procno(number) + origin * 21) % 64);
 }
 
@@ -151,7 +156,7 @@ mtm_group_waits(uint64 now_ms)
 	if (now_ms < group_until_ms && pg_atomic_read_u32(&mtm_turn->group.room) > 0)
 		return true;
 	group_until_ms = 0;
-	/* G2 */
+	/* G2: end the group, with a full barrier, before the caller reads the queue. */
 	(void) pg_atomic_exchange_u32(&mtm_turn->group.room, 0);
 	return false;
 }

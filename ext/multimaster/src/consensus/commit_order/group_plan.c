@@ -1,31 +1,37 @@
 /*-------------------------------------------------------------------------
  *
  * group_plan.c
- *		How many proposals are worth waiting for, and how long.
+ *		Chooses how many proposals a commit group waits for, and for how long.
  *
- * A session that would wait for a processor may as well wait for its group.  How many
- * wait for one on average is the rate of transactions times the wait of each (Little's law).
+ * A session that would otherwise wait for a CPU loses nothing by waiting for its group.  By Little's
+ * law, the average number of sessions waiting for a CPU is the transaction rate times the wait per
+ * transaction.
  *
- * P1. A group is the proposal that ends it, and as many as wait for a processor, if those are
- *	   two or more: one waits by chance on a machine that is half idle, too.  So where
- *	   processors are free nobody waits, however slow disk and network are.  Where they are
- *	   not, sessions that wait for their turn count as well: those before them need one.
- * P2. It has at most half of the sessions: the others are to keep the processors busy while
- *	   it commits.  Fewer than four sessions never wait.
- * P3. It has no more than are expected in the time that it may take.
- * P4. There is none where conflicts are common: locks that are held longer make more of them.
+ * P1. A group's size is the number of sessions that wait for a CPU, plus one for the proposal that
+ *     completes it.  At least two must be waiting, since one can wait by chance even on a half-idle
+ *     machine.  So if CPUs are free, no commit is delayed, however slow the disk and network are.
+ *     Otherwise, sessions that are waiting for earlier transactions to commit count as well, because
+ *     those transactions need a CPU.
+ * P2. A group has at most half of the sessions, so that the others keep the CPUs busy while it commits.
+ *     With fewer than four sessions there are no groups.
+ * P3. A group waits for no more proposals than are expected to arrive before its timeout.
+ * P4. There are no groups while conflicts are frequent, because holding locks longer would cause more of
+ *     them.
  *
- *-------------------------------------------------------------------------
  */
 #include "group_plan.h"
 
-/* Timers count whole milliseconds, and proposals come unevenly */
+/* Added to the timeout, because timers have millisecond resolution and proposals arrive unevenly */
 #define SPARE_MS			4
-/* P1 */
+/* P1: minimum number of sessions that must be waiting for a CPU */
 #define LEAST_QUEUED		2
-/* P4: one in so many */
+/* P4: conflicts are frequent if more than one in this many transactions has one */
 #define COMMON_CONFLICTS	8
-/* Its round has one more node flush at once, and wakes every applier */
+
+/*
+ * Another node's proposal counts double, because its round makes one more node flush at once, and wakes
+ * every applier
+ */
 #define PEER_WEIGHT			2
 
 static uint64_t
@@ -51,9 +57,9 @@ group_plan_for(const struct group_load *load, unsigned max_wait_ms)
 
 	if (period_us == 0 || load->conflicts * COMMON_CONFLICTS > load->own)
 		return none;
-	/* P1, rounded */
+	/* P1: the average number of sessions waiting for a CPU, rounded to the nearest integer */
 	queued = ((load->own + PEER_WEIGHT * load->of_peers) * load->queued_us + period_us / 2) / period_us;
-	/* P2, P3 */
+	/* P2, P3: limit the size to half of the sessions, and to the proposals expected before the timeout. */
 	most = least(load->sessions / 2, (load->own + load->of_peers) * wait_ms / load->period_ms);
 	most = least(most, GROUP_MAX_SIZE);
 	if (queued < LEAST_QUEUED || most < 2)

@@ -1,13 +1,12 @@
 /*-------------------------------------------------------------------------
  *
  * deferred.c
- *		Proposals of other nodes that wait at the leader for their group
- *		(consensus/commit_order/group.c).
+ *		Holds back other nodes' proposals on the leader until their commit group is complete.
  *
- * To core/order they are messages that took a little longer.  No later message of their node
- * overtakes them, but for answers to appends: the group before waits for those.
+ * See consensus/commit_order/group.c for group commit.  To core/order, a deferred proposal looks like a
+ * message that was slightly delayed.  No later message from the same node overtakes it, except for
+ * replies to appends, which the previous group needs in order to commit.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -16,17 +15,17 @@
 #include "database.h"
 #include "deferred.h"
 
-/* Far more than a group has; with more it ends */
+/* Far more than a group normally has.  If the array fills up, the group is ended. */
 #define MAX_DEFERRED	32
 
-/* What counts of a message, whose whole struct has kilobytes */
+/* The fields of a message that we need to keep.  A whole struct wire_msg takes several kilobytes. */
 typedef struct Deferred
 {
 	uint8		version;
 	uint8		from;
 	uint8		to;
 	uint64		cluster;
-	struct wire_propose propose;	/* its data is ours */
+	struct wire_propose propose;	/* its data is our own palloc'd copy */
 } Deferred;
 
 static Deferred deferred[MAX_DEFERRED];
@@ -52,7 +51,10 @@ mtm_deferred_deliver(struct order *order, uint64 now_ms)
 {
 	int			left = n_deferred;
 
-	/* node by node: an applier takes together what no transaction of its own node separates */
+	/*
+	 * Deliver the proposals grouped by node.  An applier can batch consecutive entries only until it
+	 * reaches a transaction of its own node.
+	 */
 	for (int from = 1; from <= MTM_MAX_NODES && left > 0; from++)
 	{
 		for (int i = 0; i < n_deferred; i++)
@@ -82,7 +84,10 @@ mtm_deferred_receive(struct order *order, const struct wire_msg *msg, uint64 now
 	}
 	if (msg->type == WIRE_PROPOSE || (msg->type != RAFT_MSG_APPEND_REPLY && n_deferred > 0))
 	{
-		/* a round begins anyway */
+		/*
+		 * Deliver the deferred proposals first.  This message starts a round anyway, so there is no
+		 * point in waiting.
+		 */
 		mtm_database_end_group();
 		mtm_deferred_deliver(order, now_ms);
 	}

@@ -3,14 +3,13 @@
  * disk.c
  *		Makes the consensus worker's log, term and vote durable.
  *
- * The worker does not wait for a flush, because lock requests, strong reads and heartbeats would wait with it.  It gives one
- * job at a time to the log store's thread (consensus/raft_log/log_syncer.c), and collects the result in its loop.
- * The rules W1 and W4 are those of worker.c.
+ * The worker does not wait for a flush, because that would also delay lock requests, strong reads and
+ * heartbeats.  It gives one job at a time to the log store's thread (consensus/raft_log/log_syncer.c),
+ * and collects the result in its main loop.  The invariants W1 and W4 are stated in worker.c.
  *
- * A full disk is treated like one that stalls: the store keeps what it could not write, nothing of
+ * A full disk is treated like a stalled one.  The store keeps in memory what it could not write, none of
  * that is acknowledged, and the job is retried until it succeeds.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -32,21 +31,24 @@ static enum
 	DISK_TRIM,
 	DISK_VOTE
 }			disk_job = DISK_IDLE;
-static uint64 sync_started_ms;	/* DISK_SYNC */
-static uint64 queued_last = 0;	/* the end of the log when a job last held up the next sync */
-static uint64 sync_queued_last; /* DISK_SYNC: its value when the job began */
-static uint64 trim_from = 0;	/* to be trimmed below it when the store is free; 0: no */
+static uint64 sync_started_ms;	/* when the current DISK_SYNC job began */
+static uint64 queued_last = 0;	/* last log index when a running job last delayed the next sync */
+static uint64 sync_queued_last; /* value of queued_last when the current DISK_SYNC job began */
+static uint64 trim_from = 0;	/* pending request to remove entries below this index, or 0 */
 static bool full = false;		/* the last sync or vote found no space */
 static uint64 full_since_ms;
-static uint64 retry_ms = 0;		/* no sync or vote begins before that */
+static uint64 retry_ms = 0;		/* no sync or vote is started before this time */
 
-/* W1: newest term and vote, from mtm_disk_save_vote() until they are durable */
+/* W1: the latest term and vote, kept from mtm_disk_save_vote() until they are durable */
 static bool vote_pending = false;
-static bool vote_changed;		/* since the job began */
+static bool vote_changed;		/* they changed again after the DISK_VOTE job began */
 static uint64 vote_term;
 static uint8 vote_for;
 
-/* W1: what order has sent meanwhile; more than that is lost, as messages may be */
+/*
+ * W1: outgoing messages are held back while a vote is pending.  Beyond these limits they are dropped,
+ * which Raft tolerates like any other message loss.
+ */
 #define HELD_FRAMES				256
 #define HELD_BYTES				(4 * 1024 * 1024)
 typedef struct HeldFrame
@@ -113,7 +115,7 @@ release_frames(void)
 
 /* ---- jobs ---- */
 
-/* Takes the outcome of a sync or a vote, and returns whether it has succeeded */
+/* Handles the result of a sync or vote job, and returns true if it succeeded */
 static bool
 written(enum log_status status, uint64 now_ms)
 {
@@ -193,7 +195,7 @@ mtm_disk_start(uint64 now_ms)
 	}
 	else if (now_ms >= retry_ms && (full || log_wants_sync(store)))
 	{
-		Assert(!vote_pending);	/* W1 */
+		Assert(!vote_pending);	/* W1: the vote is saved before the log is synced */
 		if (callbacks.ok(log_sync_start(store)))
 		{
 			disk_job = DISK_SYNC;

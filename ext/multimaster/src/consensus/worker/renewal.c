@@ -1,24 +1,25 @@
 /*-------------------------------------------------------------------------
  *
  * renewal.c
- *		A cluster that has lost its majority for good goes on as a new one.
+ *		Turns the survivors of a cluster that has permanently lost its majority into a new cluster.
  *
- * The survivor with the longest log holds all that any survivor has applied or seen
- * acknowledged (Raft's rule for electing a leader, with fewer voters).  It
- * becomes the only member of a cluster of another identity, with its log: no message of
- * a lost node is for this cluster any more, and no vote of the old one counts here.
+ * The code calls this a "renewal"; mtm.force_quorum() requests it.  The survivor with the longest log
+ * has every entry that any survivor has applied or seen acknowledged.  (This is Raft's election rule,
+ * applied to fewer voters.) That node keeps its log and becomes the only member of a cluster with a new
+ * ID.  Messages from lost nodes carry the old ID and are ignored, and no vote of the old cluster counts
+ * in the new one.
  *
- * N1. Everything in that log counts as committed: the lost nodes may have acknowledged it.
- * N2. A backend writes what is wanted into a file, and ends the worker.  The next one does
- *	   it before it opens the log, and does it again if the server crashes meanwhile.
- * N3. The node file tells which cluster this is; it is written when the new log is whole and
- *	   on disk, and the old log goes only then.
- * N4. A lost node that comes back asks its former fellows.  They know the former cluster,
- *	   and say so; it keeps that in its node file and takes no part in anything, so that
- *	   several of them do not become a majority again.  A node that is online does not heed
- *	   it: whoever renews a cluster that lives does not end that one.
+ * N1. Every entry in that log counts as committed, because the lost nodes may have acknowledged it.
+ * N2. A backend writes the request to a file and terminates the consensus worker.  The restarted worker
+ *     executes the request before it opens the log, and repeats that if the server crashes in the
+ *     meantime.
+ * N3. The node file determines which cluster the node belongs to.  It is written only when the new log
+ *     is complete and durable, and the old log is removed only after that.
+ * N4. A lost node that returns connects to its former peers.  They recognize the old cluster ID, and
+ *     tell it that it was left out.  It records that in its node file and no longer takes part in
+ *     consensus, so that several lost nodes cannot form a majority again.  A node that is online ignores
+ *     this message, so that forcing a quorum by mistake does not stop a cluster that still works.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -35,7 +36,7 @@
 #include "renewal.h"
 
 #define RENEWAL_FILE	MTM_DIRECTORY "/renewal"
-/* The clusters that this one goes on from */
+/* Lists the IDs of the clusters that this one has replaced */
 #define FORMER_FILE		MTM_DIRECTORY "/former"
 #define NEW_LOG			MTM_DIRECTORY "/log.next"
 #define FILE_VERSION	"1"
@@ -44,7 +45,7 @@
 #define BATCH_BYTES		(1024 * 1024)
 #define SYNC_BYTES		(16 * 1024 * 1024)
 
-/* ---- the backend ---- */
+/* ---- requesting a renewal, in a backend ---- */
 
 void
 mtm_renewal_ask(const MtmRenewal *r)
@@ -68,7 +69,7 @@ mtm_renewal_pending(void)
 	return access(RENEWAL_FILE, F_OK) == 0;
 }
 
-/* ---- the worker ---- */
+/* ---- executing the request, in the consensus worker ---- */
 
 static void
 remove_request(void)
@@ -86,7 +87,7 @@ remove_log(const char *path)
 				 errmsg("could not remove directory \"%s\"", path)));
 }
 
-/* false: *request is none that this build knows, or damaged */
+/* Parses the request file into *r.  Returns false if it is damaged or has an unknown version. */
 static bool
 parse_request(const char *text, MtmRenewal *r)
 {
@@ -125,7 +126,7 @@ remember_former(const char *cluster)
 											  known ? known : "", known ? " " : "", cluster));
 }
 
-/* Returns why not, or NULL */
+/* Copies all entries from one log to another.  Returns an error message, or NULL on success. */
 static const char *
 copy_entries(struct log_store *from, struct log_store *to)
 {
@@ -154,7 +155,10 @@ copy_entries(struct log_store *from, struct log_store *to)
 	return NULL;
 }
 
-/* The members of the new cluster are its last entry, of a term that nobody has led in */
+/*
+ * Appends the new cluster's configuration as the last entry, in a term higher than any that this node
+ * has seen.  Returns an error message, or NULL on success.
+ */
 static const char *
 end_with_members(struct log_store *from, struct log_store *to, const MtmRenewal *r)
 {
@@ -170,7 +174,10 @@ end_with_members(struct log_store *from, struct log_store *to, const MtmRenewal 
 	return NULL;
 }
 
-/* The same entries under the new identity; node gets where they begin */
+/*
+ * Builds NEW_LOG, a copy of the log under the new cluster ID, and stores its starting point in *node.
+ * Returns an error message, or NULL on success.
+ */
 static const char *
 make_log(MtmNodeConfig *node, const MtmRenewal *r)
 {
@@ -211,7 +218,7 @@ make_log(MtmNodeConfig *node, const MtmRenewal *r)
 	return why;
 }
 
-/* N3; returns why not, or NULL */
+/* Switches the node to the new cluster, in the crash-safe order of N3.  Returns an error message, or NULL. */
 static const char *
 renew(MtmNodeConfig *node, const MtmRenewal *r)
 {
@@ -221,7 +228,7 @@ renew(MtmNodeConfig *node, const MtmRenewal *r)
 
 		if (why != NULL)
 			return why;
-		/* should the node file not come to it, this does no harm */
+		/* This is harmless if we crash before the node file is written. */
 		remember_former(r->former);
 		strlcpy(node->cluster_uuid, r->cluster, sizeof(node->cluster_uuid));
 		node->cluster = mtm_uuid_low64(r->cluster);
@@ -229,7 +236,7 @@ renew(MtmNodeConfig *node, const MtmRenewal *r)
 		{
 			node->joining = true;
 			node->has_files = false;
-			node->ended[0] = '\0';	/* N4 may have come first */
+			node->ended[0] = '\0';	/* N4: it may already have been told that it was left out */
 			node->base_index = r->base_index;
 			node->base_term = r->base_term;
 			node->config = unconstify(void *, r->config);
@@ -279,12 +286,12 @@ mtm_renewal_carry_out(MtmNodeConfig *node)
 		remove_log(NEW_LOG);
 		ereport(LOG,
 				(errmsg("this node cannot continue in a new cluster: %s", why)));
-		/* as it was */
+		/* Discard the changes that renew() made to *node. */
 		(void) mtm_node_file_load(node);
 	}
 }
 
-/* ---- lost nodes that come back ---- */
+/* ---- lost nodes that return ---- */
 
 bool
 mtm_renewal_is_former(uint64 cluster)
@@ -319,6 +326,6 @@ mtm_renewal_told(int by, MtmCause cause, const char *why)
 	ereport(LOG,
 			(errmsg("this node no longer participates in the cluster: %s", config.ended),
 			 errdetail("%s", why)));
-	/* the next one knows it from the beginning */
+	/* Restart the worker.  The new one finds the reason in the node file, and stays out of consensus. */
 	proc_exit(1);
 }
