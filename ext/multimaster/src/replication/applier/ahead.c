@@ -1,18 +1,20 @@
 /*-------------------------------------------------------------------------
  *
  * ahead.c
- *		Prefetches the pages that a batch or a run will need.
+ *		Prefetches the pages that the applier or a parallel apply worker will need.
  *
- * On the origin, many sessions have waited for the disk at the same time; one process would wait
- * for each page in turn.  So it first goes through its entries to request the index leaves, and
- * again to request the table pages that those point to (replication/changes/prefetch.c).  That
- * costs up to two more index searches for each row, and is done only while it reads from a disk.
+ * On the origin, many sessions waited for their reads concurrently, whereas a single applying process
+ * would wait for one page after another.  So it makes one pass over its entries to prefetch the index
+ * leaves, and a second to prefetch the table pages that those point to (replication/changes/prefetch.c).
+ * That costs up to two extra index searches per row, so it is done only while the process is actually
+ * reading from disk.
  *
- * H1. No row is changed or locked.  Tables and indexes get only the locks that applying these entries takes.
- * H2. It ends at the first statement or skipped entry: what follows may be about other tables.
- * H3. An error is one of the batch, which is tried again without this (apply.c, A3).
+ * H1. No row is changed or locked.  Tables and indexes get only the locks that applying these entries
+ *     takes.
+ * H2. Prefetching stops at the first DDL statement or skipped entry, because later changes may refer to
+ *     different tables.
+ * H3. An error here fails the batch, which is then retried without prefetching (apply.c, A3).
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -26,12 +28,12 @@
 
 #include "parallel_private.h"
 
-/* Prefetching pays if a page comes from the disk at least once in so many buffer hits */
+/* Prefetching pays off if there is at least one disk read per this many buffer hits */
 #define HITS_PER_READ	500
-/* It ends at most so many buffer hits after the last such read */
+/* Prefetching stops at most this many buffer hits after the last disk read */
 #define MAX_CREDIT		20000
 
-/* Has this process recently needed enough pages that neither PostgreSQL nor the kernel had? */
+/* Has this process recently read enough pages that were in neither shared buffers nor the kernel's cache? */
 static bool
 reads_from_disk(void)
 {
@@ -51,7 +53,10 @@ reads_from_disk(void)
 	return credit > 0 && maintenance_io_concurrency > 0;
 }
 
-/* One pass over the entries.  Returns the number of pages requested. */
+/*
+ * Makes one pass over the entries, calling prefetch() for each change.  Returns the number of pages
+ * requested.
+ */
 static int
 prefetch_entries(const MtmRunEntry *entries, int n, MtmChangeReader *reader, uint64 max_locks, int (*prefetch) (const MtmChange *))
 {
@@ -102,7 +107,10 @@ mtm_read_ahead_entries(const MtmRunEntry *entries, int n, MtmChangeReader *reade
 void
 mtm_read_ahead(uint64 from, uint64 upto, MtmChangeReader *reader)
 {
-	/* a batch may end before upto */
+	/*
+	 * Last entry prefetched.  The previous batch may have ended earlier than expected, so avoid
+	 * repeating its work.
+	 */
 	static uint64 done_upto = 0;
 	const struct log_bookmark start = mtm_entries_bookmark();
 	MtmRunEntry entries[BATCH_MAX_ENTRIES];

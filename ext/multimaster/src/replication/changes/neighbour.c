@@ -1,20 +1,20 @@
 /*-------------------------------------------------------------------------
  *
  * neighbour.c
- *		Looks for a row behind the one that was found before.
+ *		Looks for a row just after the previously found one, to avoid an index search.
  *
- * A statement that changes many rows mostly meets them in the order of its table's pages, and
- * that is nearly the same on all nodes.  To look at the next few rows then costs a small part of
- * a search of the index, which for a DELETE is most of the applier's work.
+ * A statement that changes many rows usually visits them in physical order, and that order is nearly the
+ * same on all nodes.  Checking the next few rows then costs a fraction of an index search, which is most
+ * of the applier's work for a DELETE.  A "run" is a series of rows that were found close together.
  *
- * B1. It is a guess.  What is not found here is searched in the index.
- * B2. What is found is the row: the snapshot shows it, its key has the same bytes, and
- *	   the identity index lets the snapshot show no other with that key (rows.c, R1).
- * B3. Only a row that the snapshot shows is taken apart: a dead one may have columns that
- *	   the table never got.  Nothing but bytes is compared while the page is locked.
- * B4. No pin is kept but that of the slot.  Pages do not go while the table is open.
+ * B1. This is only a guess.  A row that is not found here is looked up in the index.
+ * B2. A row that is found is the right one.  It is visible to the snapshot, its key is bytewise equal,
+ *     and the identity index guarantees that no other visible row has that key (rows.c, R1).
+ * B3. Only visible rows are deformed, because a dead row may have columns from an ALTER TABLE that was
+ *     rolled back.  While the page is locked, we only compare bytes.
+ * B4. We keep no buffer pin except the slot's.  The table cannot be truncated while we have it open, so
+ *     a block that existed earlier still exists.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -26,9 +26,9 @@
 
 #include "neighbour.h"
 
-/* So many rows are looked at before the index is asked */
+/* Maximum number of rows to check before falling back to the index */
 #define WINDOW		32
-/* Guessing begins at this length of a run, which counts no further than twice that */
+/* We start guessing when a run has this length.  The length is capped at twice this value. */
 #define LEAST_RUN	4
 
 void
@@ -85,7 +85,10 @@ has_key(const MtmTable *table, HeapTuple tuple, const MtmChangeValue *const *key
 	return true;
 }
 
-/* Behind this offset, in *window rows at most, which are counted off */
+/*
+ * Searches the page for the key, starting after "offset".  Checks at most *window rows, and subtracts
+ * the number checked.  A matching row is stored in table->old_slot.
+ */
 static bool
 find_in_page(MtmTable *table, const MtmChangeValue *const *key, BlockNumber block, OffsetNumber offset,
 			 int *window)
@@ -95,7 +98,7 @@ find_in_page(MtmTable *table, const MtmChangeValue *const *key, BlockNumber bloc
 	Page		page = BufferGetPage(buffer);
 	bool		found = false;
 
-	/* as any scan that comes to a page: an update may need the room */
+	/* Prune a page when we first reach it, as any scan does, because an update may need the space. */
 	if (offset == InvalidOffsetNumber)
 		heap_page_prune_opt(table->rel, buffer);
 	LockBuffer(buffer, BUFFER_LOCK_SHARE);
@@ -110,7 +113,7 @@ find_in_page(MtmTable *table, const MtmChangeValue *const *key, BlockNumber bloc
 		tuple->t_len = ItemIdGetLength(item);
 		tuple->t_tableOid = RelationGetRelid(table->rel);
 		ItemPointerSet(&tuple->t_self, block, offset);
-		/* B3 */
+		/* B3: check visibility before looking at the columns. */
 		found = HeapTupleSatisfiesVisibility(tuple, GetActiveSnapshot(), buffer) && has_key(table, tuple, key);
 	}
 	LockBuffer(buffer, BUFFER_LOCK_UNLOCK);
@@ -123,7 +126,7 @@ find_in_page(MtmTable *table, const MtmChangeValue *const *key, BlockNumber bloc
 static bool
 has_block(MtmTable *table, BlockNumber block)
 {
-	/* B4 */
+	/* B4: the table cannot shrink, so refresh the cached size only if it seems too small. */
 	if (block >= table->run.n_blocks)
 		table->run.n_blocks = RelationGetNumberOfBlocks(table->rel);
 	return block < table->run.n_blocks;

@@ -1,9 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * rows.h
- *		Changes of other nodes, one by one: for the applier, and for replication/async_merge/.
+ *		Applies individual row changes from other nodes, for the applier and replication/async_merge/.
  *
- *-------------------------------------------------------------------------
  */
 #ifndef MTM_REPLAY_ROWS_H
 #define MTM_REPLAY_ROWS_H
@@ -16,56 +15,80 @@
 
 /* ---- rows (tables.c, rows.c, lookup.c) ---- */
 
-/* Since the batch began */
+/* Counters for the current batch */
 typedef struct MtmBatchUse
 {
-	uint64		tables;			/* opened */
-	uint64		rewrites;		/* rows looked up that it had written itself */
+	uint64		tables;			/* tables opened */
+	uint64		rewrites;		/* lookups of rows that this batch had itself written */
 } MtmBatchUse;
 
 extern MtmBatchUse mtm_batch_use;
 
-/* A batch is one local transaction; tables stay open until its end. */
+/* Starts a batch, which is one local transaction.  Tables stay open until it ends. */
 extern void mtm_tables_begin_batch(MemoryContext batch_context);
-/* Close all tables: before the commit, and before a statement that needs them
- * unused. */
+
+/*
+ * Closes all tables.  Call this before the commit, and before a statement that requires them not to be
+ * in use.
+ */
 extern void mtm_tables_close_all(void);
-/* After an abort: everything is gone already */
+
+/* Forgets the open tables after an abort, which has already released them */
 extern void mtm_tables_forget(void);
 
 /*
- * Memory of one change: values made of what travelled.  The executor's own
- * calls run in its query context, which lives as long as the table is open,
- * because they keep things from one row to the next.
+ * Memory context that is reset after each change, for values decoded from it.  Executor functions run in
+ * the query context instead, which lasts while the table is open, because they cache state across rows.
  */
 extern MemoryContext mtm_change_context;
 
-/* One change; entry_context lives until mtm_rows_end_entry() */
+/* Starts applying a log entry.  entry_context must remain valid until mtm_rows_end_entry(). */
 extern void mtm_rows_begin_entry(MemoryContext entry_context);
+
+/* Applies one row change of the current entry */
 extern void mtm_rows_apply(const MtmChange *change);
-/* Constraint checks that wait for the end of the transaction */
+
+/* Ends the entry, and runs the constraint checks that were deferred to the end of its transaction */
 extern void mtm_rows_end_entry(void);
-/* The rows that follow in this entry run users' code, and were written by this role */
+
+/* Declares that the following rows of this entry run user-defined code, and were written by the given role */
 extern void mtm_rows_run_code_as(Oid role);
-/* For tables.c: rows that are kept (R4) go into their table; or nowhere, after an abort */
+
+/*
+ * For tables.c.  The first inserts the buffered rows (rows.c, R4) before tables are closed; the second
+ * discards them after an abort.
+ */
 extern void mtm_rows_before_close(void);
 extern void mtm_rows_forget(void);
-/* Let what this transaction changed so far be seen by what follows */
+
+/* Makes this transaction's changes so far, including buffered inserts, visible to what follows */
 extern void mtm_rows_see_own_changes(void);
 
-/* What is to be done with a row: the change may be used as it is, or not at all */
+/* Callback that decides what to do with a change.  It may apply the change or ignore it. */
 typedef void (*MtmRowAction) (MtmTable *table, MtmTableLink *link, const MtmChange *change, void *arg);
 
-/* Call action with the change's table, as who wrote the row */
+/* Opens the change's table and calls action(), running as the role that wrote the row */
 extern void mtm_rows_apply_by(const MtmChange *change, MtmRowAction action, void *arg);
-/* The row as it is to be; old: the one that it replaces, or NULL */
+
+/*
+ * Builds the new row from a change.  "old" is the row that it replaces and supplies unchanged columns,
+ * or is NULL.
+ */
 extern TupleTableSlot *mtm_row_new(MtmTable *table, MtmTableLink *link, const MtmChange *change,
 								   TupleTableSlot *old);
-/* With triggers and indexes.  Not TM_Ok: somebody else has changed it since the active snapshot */
+
+/*
+ * These write a row, maintain the indexes and fire triggers.  A result other than TM_Ok means that
+ * another transaction has changed the row since the active snapshot was taken.
+ */
 extern void mtm_row_insert(MtmTable *table, MtmTableLink *link, TupleTableSlot *slot);
 extern TM_Result mtm_row_update(MtmTable *table, MtmTableLink *link, ItemPointer tid, TupleTableSlot *slot);
 extern TM_Result mtm_row_delete(MtmTable *table, ItemPointer tid);
-/* moved: a concurrent statement that wants to change the row gets a serialization failure */
+
+/*
+ * Like mtm_row_delete().  If "moved", a concurrent statement that tries to change the row gets a
+ * serialization failure, as for a row that has moved to another partition.
+ */
 extern TM_Result mtm_row_delete_ext(MtmTable *table, ItemPointer tid, bool moved);
 
 #endif							/* MTM_REPLAY_ROWS_H */

@@ -1,9 +1,12 @@
 /*-------------------------------------------------------------------------
  *
  * commit_private.h
- *		What the files of commit/ share.
+ *		Declarations shared by the files of replication/commit/.
  *
- *-------------------------------------------------------------------------
+ * A key's "seen" is the log index up to which the key is known to be free of conflicts.  The leader
+ * certifies it against all later entries.  To "ship" a transaction is to send it ahead of its commit, in
+ * fragments.  A "trial" is the execution of a transaction's DDL on the other nodes before it commits.
+ *
  */
 #ifndef MTM_COMMIT_PRIVATE_H
 #define MTM_COMMIT_PRIVATE_H
@@ -12,15 +15,22 @@
 #include "core/wire/wire.h"
 #include "commit.h"
 
-/* This session fails, whatever the state.  True: then the transaction does not happen (commit.c). */
+/*
+ * Abandons the commit because this session is failing, in any state of the proposal.  Returns true if
+ * the transaction will certainly not commit, false if it still may (commit.c).
+ */
 extern bool mtm_commit_give_up(void);
 
 /* ---- the proposal (proposal.c, rejection.c) ---- */
 
-/* Proposes the write set, repeatedly if necessary, until it may commit.  Returns its commit time. */
+/*
+ * Proposes the write set, repeatedly if necessary, and returns when it may commit.  The result is its
+ * commit time.
+ */
 extern TimestampTz mtm_propose(void);
 extern bool mtm_proposal_has_id(void);
-/* The ID for messages; unlike mtm_current_id() it assigns none */
+
+/* Returns the transaction's ID for use in messages.  Unlike mtm_current_id(), this never assigns one. */
 extern char *mtm_proposal_id(void);
 extern void mtm_proposal_forget(bool in_log);
 extern uint8 mtm_strongest_mode(const struct cert_key *keys, unsigned n_keys, uint64 hash);
@@ -31,72 +41,125 @@ extern void mtm_raise_read_lease_lost(void);
 
 extern void mtm_after_commit_init(void);
 extern bool mtm_commit_waits_for_all(void);
-/* Just before the local commit, while the write set still exists: decides what to wait for */
+
+/*
+ * Decides what to wait for after the commit.  Call this just before the local commit, while the write
+ * set exists.
+ */
 extern void mtm_after_commit_plan(void);
-/* The entry is visible.  The waits follow when the transaction's locks are released. */
+
+/* Notes that the entry has become visible.  The waits take place after the transaction's locks are released. */
 extern void mtm_after_commit_begin(uint64 index, XLogRecPtr lsn);
-/* It was a PREPARE TRANSACTION, so they follow later still */
+
+/* Notes that the entry was a PREPARE TRANSACTION, for which the waits take place at a later point */
 extern void mtm_after_commit_prepared(void);
 
-/* ---- what an error says once a transaction is on its way to the log (truth.c) ---- */
+/* ---- reporting errors that occur after a transaction was proposed (truth.c) ---- */
 
-/* Calls errmsg() and its kin; failure: why the session failed.  false: the error may
- * stay as it is. */
+/*
+ * Callback that rewrites an error with errmsg() and related functions.  "failure" is the original
+ * message.  Returns false if the error can be left as it is.
+ */
 typedef bool (*MtmTell) (const char *failure);
 
-/* Get the memory for it, while there may be an error for lack of that */
+/* Reserves the memory for rewriting an error.  Call this while an out-of-memory error is still harmless. */
 extern void mtm_truth_prepare(void);
-/* From here on every error is told by tell, and is a 08007 */
+
+/*
+ * Passes every error to "tell" until mtm_truth_end().  Those that it rewrites get SQLSTATE 08007
+ * (transaction_resolution_unknown).
+ */
 extern void mtm_truth_begin(MtmTell tell);
 extern void mtm_truth_end(void);
 
-/* ---- large transactions, and those that are tried, go ahead in fragments (ship.c) ---- */
+/* ---- sending large transactions and DDL ahead in fragments (ship.c) ---- */
 
-/* In _PG_init(): a setting */
+/* Defines the settings of ship.c; called from _PG_init() */
 extern void mtm_ship_init(void);
+
 /*
- * Send what does not belong into the transaction's own entry, and wait until the other
- * nodes are ready for that.  *begun: something may be in the log; *n_fragments: those that
- * were sent, before and after; *left: bytes that remain to be read.  false: some of it was lost.
+ * Sends as fragments the part of the write set that does not go into the transaction's own entry, and
+ * waits until the other nodes are ready for that entry.
+ *
+ * *begun is set once a fragment may have reached the log.  *n_fragments counts the fragments sent, and
+ * is updated.  *left receives the number of bytes of the write set that remain to be read.  Returns
+ * false if the transaction must be sent again, for example because fragments were lost.
  */
 extern bool mtm_ship(const struct wire_txid *txid, uint32 attempt, bool *begun,
 					 uint32 *n_fragments, uint64 *left);
-/* Is what runs now to send its rows before COMMIT? */
+
+/* May the current statement send its rows while it runs, before COMMIT? */
 extern bool mtm_ship_may_stream(void);
-/* Of the first attempt, as much as the window has room for; *n_fragments as above */
+
+/*
+ * Sends as many fragments of the first attempt as the send window allows, without waiting.  Updates
+ * *n_fragments.
+ */
 extern void mtm_ship_stream(const struct wire_txid *txid, uint32 *n_fragments);
-/* In COMMIT: can the attempt go on after so many?  Else another one has to begin. */
+
+/*
+ * Ends streaming at COMMIT.  Returns true if the attempt can continue after the n_fragments already
+ * sent, false if a new attempt must start from the beginning.
+ */
 extern bool mtm_ship_end_stream(uint32 n_fragments);
-/* Exactly so many bytes of the write set */
+
+/* Reads exactly "size" bytes of the write set */
 extern void mtm_ship_read(char *data, size_t size);
 
 /* ---- long transactions (recheck.c) ---- */
 
 extern void mtm_recheck_init(void);
-/* Advances the seen of the keys if they seem too old for the leader, or always.  Raises an error on a conflict. */
+
+/*
+ * Certifies the keys against the local Raft log and advances their seen.  Unless "always" is set, this
+ * is done only if they seem too old for the leader to certify.  Raises an error on a conflict.
+ */
 extern void mtm_recheck_keys(struct cert_key *keys, unsigned n_keys, bool always);
 
 typedef bool (*MtmEntryVisitor) (uint64 index, const struct wire_entry *entry, const struct cert_key *keys, void *arg);
 
-/* Visits the applied transactions in (seen, upto].  Returns the index up to which all were read and accepted. */
+/*
+ * Calls the visitor for each applied transaction in (seen, upto].  Returns the index up to which all
+ * entries could be read and were accepted by the visitor.
+ */
 extern uint64 mtm_recheck_scan(uint64 seen, uint64 upto, MtmEntryVisitor visitor, void *arg);
 
 /* ---- DDL that has committed while this transaction was open (concurrent_ddl.c) ---- */
 
-/* Before and after the transaction is shipped.  Both raise an error on a conflict.  false: it has to be shipped again. */
+/*
+ * These check whether DDL that committed concurrently affects this transaction, and raise an error if
+ * so.  Call the first before shipping and the second afterwards.  The second advances the seen of the
+ * keys, or returns false if the transaction must be shipped again.
+ */
 extern void mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt);
 extern bool mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys);
-/* Right before the proposal: checks the DDL of this node, which the leader does not certify.  false: make another attempt. */
+
+/*
+ * Checks for concurrent DDL of this node, which the leader does not certify.  Call this right before the
+ * proposal.  Returns false if another attempt is needed.
+ */
 extern bool mtm_past_ddl_check_local(bool may_retry);
-/* Another node has refused the transaction.  Raises a serialization failure if such DDL may be the cause. */
+
+/*
+ * Called when another node has refused the transaction.  Raises a serialization failure if concurrent
+ * DDL may be the cause.
+ */
 extern void mtm_past_ddl_refused(int node, const char *message);
-/* Lets the rows pass the DDL that is applied so far.  Otherwise returns a table whose rows it concerns. */
+
+/*
+ * Advances the seen of the transaction's rows past all DDL applied so far, and returns InvalidOid.  If
+ * that DDL affects its rows, returns one of the affected tables instead.
+ */
 extern Oid	mtm_past_ddl_advance_rows(struct cert_key *keys, unsigned n_keys);
 extern void mtm_past_ddl_raise_rows(Oid relid, uint64 index);
-/* The leader has rejected the keys.  Returns true, with the slot open again, if they may pass now. */
+
+/*
+ * Called when the leader has rejected the keys.  Returns true, with the transaction's slot open again,
+ * if the cause was concurrent DDL and another attempt may succeed.
+ */
 extern bool mtm_past_ddl_retry(struct cert_key *keys, unsigned n_keys, uint32 attempt);
 
-/* The nodes that have executed the whole of the last attempt, a bit for each (trial.c) */
+/* Returns a bitmap of the nodes that have executed the whole of the last attempt (trial.c) */
 extern uint32 mtm_trial_passed_on(void);
 
 #endif							/* MTM_COMMIT_PRIVATE_H */

@@ -1,21 +1,24 @@
 /*-------------------------------------------------------------------------
  *
  * streaming.c
- *		Which session may send fragments while its statement runs, and for how long.
+ *		Decides which session may send fragments while its statement is running, and for how long.
  *
- * Other nodes apply them early (replication/applier/early.c) and cannot tell them from those of a COMMIT.
- * So they hold locks, a process and the log for a statement that may take any time.  Its
- * own node's consensus worker sets the limits, for the session may be asleep.
+ * Other nodes apply such fragments in an apply worker (replication/applier/early.c), and cannot tell
+ * them from those sent at COMMIT.  They therefore hold locks, a worker and part of the Raft log for a
+ * statement that can run indefinitely.  The origin's consensus worker enforces the limits, because the
+ * session itself may be blocked.
  *
- * S1. One begins only while no fragments of any node wait for their entry.  So it takes
- *	   one early applier of each node, and leaves the others to who commits.
- * S2. One that waits for others for PATIENCE_MS in all, and gets no further by PROGRESS_FRAGMENTS
- *	   meanwhile, is ended.  It may wait for a session that waits for its early applier: no
- *	   node sees that deadlock.
- * S3. So is one for which half of multimaster.max_log_size is kept, besides its own fragments.
- * S4. Its transaction goes on.  The fragments count as lost, and COMMIT sends them again.
+ * S1. A session starts streaming only if no node has fragments that still await their transaction's
+ *     entry.  Streaming thus takes one apply worker on each node, and leaves the others for committing
+ *     transactions.
+ * S2. Streaming is stopped if the session has waited for other processes for a total of PATIENCE_MS
+ *     without sending PROGRESS_FRAGMENTS more.  It may be waiting for a session that in turn waits for
+ *     its apply worker, and no node could detect that deadlock.
+ * S3. It is also stopped if the log retained for it, not counting its own fragments, exceeds half of
+ *     multimaster.max_log_size.
+ * S4. Stopping does not abort the transaction.  Its fragments count as lost, and COMMIT sends them
+ *     again.
  *
- *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
@@ -29,11 +32,11 @@
 #define WATCH_MS			100
 #define PATIENCE_MS			5000
 #define PROGRESS_FRAGMENTS	8
-/* The first whose early appliers wait for what came before each fragment */
+/* First release whose apply workers wait for the entries that precede each fragment */
 #define STREAMING_RELEASE	10404
 #define WAIT_CLASS_MASK		0xFF000000U
 
-/* ---- the backend ---- */
+/* ---- functions for sessions ---- */
 
 bool
 mtm_streaming_claim(void)
@@ -67,9 +70,9 @@ mtm_streaming_end(void)
 	return whole;
 }
 
-/* ---- the worker ---- */
+/* ---- functions for the consensus worker ---- */
 
-/* For a lock, its client or another server; its own disk is part of the work */
+/* Is the process waiting for a lock, its client or another server?  Waits for I/O and LWLocks count as work. */
 static bool
 waits_for_others(const PGPROC *proc)
 {
@@ -78,7 +81,7 @@ waits_for_others(const PGPROC *proc)
 	return wait_class != 0 && wait_class != PG_WAIT_IO && wait_class != PG_WAIT_LWLOCK;
 }
 
-/* Returns whether it goes on */
+/* Applies S2 and S3 to one streaming session.  Returns true if it may continue streaming. */
 static bool
 watch_slot(int procno, uint32 passed_ms, uint64 kept_bytes)
 {
@@ -123,7 +126,10 @@ watch_slot(int procno, uint32 passed_ms, uint64 kept_bytes)
 	return goes_on;
 }
 
-/* The worker alone writes the members */
+/*
+ * Do all data nodes support streaming?  No lock is needed, because only this process writes the list of
+ * members.
+ */
 static bool
 all_members_know_it(void)
 {
