@@ -16,7 +16,7 @@ SHARED = $(addprefix admin/functions/,check_peer leave) \
 	$(addprefix consensus/raft_log/,log_format log_io log_raft_ops log_read log_recover log_segment log_store log_syncer \
 		log_tail log_vote) \
 	$(addprefix consensus/worker/,anchor clock deferred disk duplicate handover links membership node_state peer_backend \
-		progress publish received renewal retention salvage stranger stream worker)
+		progress publish received renewal retention salvage status stranger stream worker)
 OWN = $(basename $(notdir $(wildcard src/*.c)))
 OBJS = $(OWN:%=src/%.o) $(SHARED:%=build/%.o)
 EXTRA_CLEAN = build $(OWN:%=src/%.d)

@@ -1,8 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * worker.c
- *		The consensus worker: one process, one loop around core/order, the log
- *		store, the links and the queues in shared memory.
+ *		The consensus worker's startup and main loop, which connects core/order
+ *		to the log store, the links and the queues in shared memory.
  *
  * One turn of the loop
  *	 1. wait for: own latch (queues), sockets, the end of a sync, the next timer
@@ -12,7 +12,7 @@
  *	 4. order_flush() and the sockets: a leader sends before its own sync
  *	 5. if the store is free: begin to save the vote, to trim, or to sync what was
  *		appended.  The store's thread does it
- *	 6. now and then: publish the status
+ *	 6. now and then: publish the status (status.c)
  *
  * W1. Nothing that is not durable is acknowledged: order_persisted() is told
  *	   what the log store says is synced, nothing else; and while a new term or
@@ -73,6 +73,7 @@
 #include "renewal.h"
 #include "salvage.h"
 #include "stranger.h"
+#include "worker_private.h"
 
 #define SEGMENT_BYTES			(16 * 1024 * 1024)
 #define TAIL_BYTES				(8 * 1024 * 1024)
@@ -94,13 +95,13 @@ StaticAssertDecl(APPEND_BYTES + WIRE_MAX_LOGGED <= WIRE_MAX_FRAME / 2, "an APPEN
 StaticAssertDecl(WIRE_MAX_LOGGED <= SEGMENT_BYTES / 2 && WIRE_MAX_LOGGED <= TAIL_BYTES,
 				 "an entry must fit into a segment and the cached tail");
 
-static struct order *order = NULL;
-static struct log_store *store = NULL;
-static MtmNodeConfig node;
-static bool stopped = false;	/* W2 */
-static bool needs_rebuild = false;	/* and stopped for that */
-static bool status_dirty = true;
-static MtmService told_service = MTM_SERVICE_ACTIVE;	/* to the peers */
+struct order *mtm_worker_order = NULL;
+struct log_store *mtm_worker_store = NULL;
+MtmNodeConfig mtm_worker_node;
+bool		mtm_worker_stopped = false;
+bool		mtm_worker_needs_rebuild = false;
+bool		mtm_worker_status_dirty = true;
+
 static bool config_dirty = true;
 static char *frame_buf = NULL;
 static size_t frame_size = 0;
@@ -121,28 +122,28 @@ set_reason(MtmCause cause, const char *reason)
 static void
 stop_consensus(MtmCause cause, const char *why)
 {
-	if (stopped)
+	if (mtm_worker_stopped)
 		return;
-	stopped = true;
+	mtm_worker_stopped = true;
 	set_reason(cause, why);
 	ereport(LOG,
 			(errmsg("this node leaves consensus: %s", why),
 			 errdetail("PostgreSQL stays up; the node refuses replicated writes."),
 			 cause != MTM_CAUSE_OTHER ? 0 :
 			 errhint("Fix the cause, then restart the server, or rebuild the node.")));
-	if (order)
-		order_stop(order);
+	if (mtm_worker_order)
+		order_stop(mtm_worker_order);
 	mtm_received_refuse(cause, why);
 	mtm_database_end();
 	mtm_database_lost_majority();
-	status_dirty = true;
+	mtm_worker_status_dirty = true;
 }
 
 /* Too far behind to catch up */
 static void
 need_rebuild(const char *why)
 {
-	needs_rebuild = true;
+	mtm_worker_needs_rebuild = true;
 	stop_consensus(MTM_CAUSE_BEHIND, psprintf("this node is too far behind: %s; rebuild needed", why));
 }
 
@@ -151,23 +152,23 @@ static void
 leave_diverged(const char *evidence)
 {
 	if (mtm_has_database)
-		snprintf(node.ended, sizeof(node.ended),
+		snprintf(mtm_worker_node.ended, sizeof(mtm_worker_node.ended),
 				 "its history has diverged from the cluster's, probably because a member's disk was restored from a snapshot: %s; "
 				 "rebuild needed: save the commits that only this node has (set multimaster.allow_stale_reads to read them), then run \"mtm node rebuild\"",
 				 evidence);
 	else
-		snprintf(node.ended, sizeof(node.ended),
+		snprintf(mtm_worker_node.ended, sizeof(mtm_worker_node.ended),
 				 "its history has diverged from the cluster's, probably because a member's disk was restored from a snapshot: %s; "
 				 "it must be dropped and added again", evidence);
-	node.ended_cause = MTM_CAUSE_REBUILD;
-	stop_consensus(node.ended_cause, node.ended);
-	mtm_node_file_save(&node);
+	mtm_worker_node.ended_cause = MTM_CAUSE_REBUILD;
+	stop_consensus(mtm_worker_node.ended_cause, mtm_worker_node.ended);
+	mtm_node_file_save(&mtm_worker_node);
 }
 
 static void
 check_anchor(uint64 upto)
 {
-	uint64		index = stopped ? 0 : mtm_anchor_check(store, upto);
+	uint64		index = mtm_worker_stopped ? 0 : mtm_anchor_check(mtm_worker_store, upto);
 
 	if (index != 0)
 		leave_diverged(psprintf("log entry " UINT64_FORMAT " is not the one that this database has applied", index));
@@ -178,9 +179,9 @@ static void
 check_history(void)
 {
 	static bool warned[MTM_MAX_NODES + 1];
-	const struct raft *r = order_raft(order);
+	const struct raft *r = order_raft(mtm_worker_order);
 
-	if (!stopped && r->diverged_from != 0)
+	if (!mtm_worker_stopped && r->diverged_from != 0)
 		leave_diverged(psprintf("node %d and this node disagree about committed log entry " UINT64_FORMAT,
 								r->diverged_from, (uint64) r->conflict_index));
 	check_anchor(raft_commit(r));
@@ -213,14 +214,14 @@ log_ok(enum log_status status)
 {
 	if (status == LOG_OK)
 		return true;
-	stop_for_log_error(log_last_error(store));
+	stop_for_log_error(log_last_error(mtm_worker_store));
 	return false;
 }
 
 static bool
 is_stopped(void)
 {
-	return stopped;
+	return mtm_worker_stopped;
 }
 
 /* ---- what order wants done ---- */
@@ -236,7 +237,7 @@ static bool
 op_log_truncate(void *arg, uint64_t from)
 {
 	config_dirty = true;
-	return log_ok(log_truncate(store, from));
+	return log_ok(log_truncate(mtm_worker_store, from));
 }
 
 static bool
@@ -249,16 +250,17 @@ op_log_append(void *arg, uint64_t first, const struct raft_entry *entries, unsig
 		if (entries[i].type == RAFT_ENTRY_CONFIG)
 			config_dirty = true;
 	}
-	return log_ok(log_append(store, first, entries, n));
+	return log_ok(log_append(mtm_worker_store, first, entries, n));
 }
 
 static bool
 op_log_entry(void *arg, uint64_t index, struct raft_entry *entry)
 {
-	const enum log_status status = log_read(store, index, entry);
+	const enum log_status status = log_read(mtm_worker_store, index, entry);
 
 	/* order_create() reads applied entries too, and is repeated if they could be discarded */
-	if (status == LOG_CORRUPT && order == NULL && !stopped && mtm_log_salvage(store, log_next_segment(store, index)))
+	if (status == LOG_CORRUPT && mtm_worker_order == NULL && !mtm_worker_stopped &&
+		mtm_log_salvage(mtm_worker_store, log_next_segment(mtm_worker_store, index)))
 		return false;
 	return log_ok(status);
 }
@@ -310,7 +312,7 @@ is_of_unknown_life(const struct raft_entry *entry)
 
 	return entry->type == RAFT_ENTRY_DATA &&
 		wire_entry_peek(entry->data, entry->len, &kind, &txid) &&
-		kind == WIRE_ENTRY_EPOCH && txid.origin == node.node_id &&
+		kind == WIRE_ENTRY_EPOCH && txid.origin == mtm_worker_node.node_id &&
 		mtm_epoch_is_foreign(txid.epoch, txid.number >> ORDER_NONCE_SHIFT);
 }
 
@@ -328,7 +330,7 @@ op_decided(void *arg, uint64_t index, const struct raft_entry *entry,
 		   enum order_decided what, uint64_t ticket)
 {
 	check_anchor(index);
-	if (stopped)
+	if (mtm_worker_stopped)
 		return;
 	if (entry->type == RAFT_ENTRY_DATA && wire_entry_version(entry->data, entry->len) > WIRE_ENTRY_VERSION)
 	{
@@ -342,7 +344,7 @@ op_decided(void *arg, uint64_t index, const struct raft_entry *entry,
 	{
 		/* so that the next start finds it, too */
 		mtm_epoch_retract();
-		needs_rebuild = true;
+		mtm_worker_needs_rebuild = true;
 		stop_consensus(MTM_CAUSE_REBUILD, "this data directory is an old copy of the node, which has run since the copy was made; rebuild needed");
 		return;
 	}
@@ -354,9 +356,9 @@ static void
 op_read_done(void *arg, uint64_t ctx, bool ok, uint64_t index)
 {
 	if (mtm_node_state_read_done(ctx, ok, index))
-		status_dirty = true;
+		mtm_worker_status_dirty = true;
 	else
-		mtm_database_read_done(order, ctx, ok, index);
+		mtm_database_read_done(mtm_worker_order, ctx, ok, index);
 }
 
 static void
@@ -380,7 +382,7 @@ op_loan(void *arg, uint8_t from, const struct wire_loan *loan)
 static void
 op_advisory(void *arg, uint8_t from, const struct wire_advisory *advisory)
 {
-	mtm_database_advisory(order, from, advisory);
+	mtm_database_advisory(mtm_worker_order, from, advisory);
 }
 
 static void
@@ -392,13 +394,13 @@ op_lease(void *arg, const struct order_lease *lease)
 static void
 op_trial(void *arg, uint8_t from, const struct wire_trial *trial)
 {
-	mtm_database_trial(order, from, trial);
+	mtm_database_trial(mtm_worker_order, from, trial);
 }
 
 static void
 op_changed(void *arg)
 {
-	status_dirty = true;
+	mtm_worker_status_dirty = true;
 	config_dirty = true;
 }
 
@@ -425,25 +427,25 @@ static const struct order_ops ops = {
 static void
 link_up(int id)
 {
-	order_peer_up(order, id, mtm_clock_ms());
-	status_dirty = true;
+	order_peer_up(mtm_worker_order, id, mtm_clock_ms());
+	mtm_worker_status_dirty = true;
 }
 
 static void
 link_down(int id)
 {
-	if (order)
-		order_peer_down(order, id, mtm_clock_ms());
-	status_dirty = true;
+	if (mtm_worker_order)
+		order_peer_down(mtm_worker_order, id, mtm_clock_ms());
+	mtm_worker_status_dirty = true;
 }
 
 static uint64
 link_heard_ms(int id)
 {
 	/* without a role nothing is listened to */
-	if (stopped)
+	if (mtm_worker_stopped)
 		return mtm_clock_ms();
-	return order_peer(order, id)->heard_ms;
+	return order_peer(mtm_worker_order, id)->heard_ms;
 }
 
 /* ---- queues ---- */
@@ -472,11 +474,12 @@ receive_frame(int from, const char *frame, size_t len, uint64 now_ms)
 
 	if (!wire_msg_decode(&msg, entries, WIRE_MAX_ENTRIES, frame, len))
 		note_undecodable(from, frame, len);
-	else if (msg.from == from && msg.to == node.node_id && msg.cluster == node.cluster && !stopped)
+	else if (msg.from == from && msg.to == mtm_worker_node.node_id &&
+			 msg.cluster == mtm_worker_node.cluster && !mtm_worker_stopped)
 	{
 		if (msg.type == WIRE_HELLO)
 			mtm_link_hurry(from, now_ms);
-		mtm_deferred_receive(order, &msg, now_ms);
+		mtm_deferred_receive(mtm_worker_order, &msg, now_ms);
 	}
 }
 
@@ -509,55 +512,14 @@ static void
 note_lost_receivers(uint64 now_ms)
 {
 	uint32		lost = pg_atomic_exchange_u32(&mtm_peer_links->receivers_lost, 0);
-	int			leader = order_raft(order)->leader;
+	int			leader = order_raft(mtm_worker_order)->leader;
 
 	mtm_received_drop_lost(now_ms);
-	if (leader != 0 && leader != node.node_id && (lost & ((uint32) 1 << leader)) != 0)
+	if (leader != 0 && leader != mtm_worker_node.node_id && (lost & ((uint32) 1 << leader)) != 0)
 		mtm_link_renew(leader, now_ms, "it has closed its connection to this node");
 }
 
-/* ---- status ---- */
-
-/* With status_lock held */
-static void
-publish_members(const MtmMember *members, int n)
-{
-	int			i;
-
-	for (i = 0; i <= MTM_MAX_NODES; i++)
-		mtm_shared->member[i].id = 0;
-	for (i = 0; i < n; i++)
-	{
-		MtmMemberStatus *m = &mtm_shared->member[members[i].id];
-
-		m->id = members[i].id;
-		m->kind = members[i].kind;
-		m->referee = members[i].referee;
-		strlcpy(m->conninfo, members[i].conninfo, sizeof(m->conninfo));
-	}
-}
-
-/* For a node that has left for good.  Its node file does not list it if it was added later. */
-static void
-publish_last_members(void)
-{
-	MtmMember	members[MTM_MAX_NODES];
-	const void *config;
-	uint32		len;
-	uint64_t	index;
-	int			n;
-
-	if (store == NULL)
-		return;
-	if (log_config_at(store, log_last(store), &config, &len, &index) && (n = mtm_config_parse(config, len, members)) > 0)
-	{
-		LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
-		publish_members(members, n);
-		LWLockRelease(mtm_shared->status_lock);
-	}
-	log_close(store);
-	store = NULL;
-}
+/* ---- members ---- */
 
 /*
  * The entry that makes this node a voter follows all that its database was
@@ -566,14 +528,15 @@ publish_last_members(void)
 static void
 see_if_joined(void)
 {
-	const MtmMemberStatus *self = &mtm_shared->member[node.node_id];
-	const MtmMemberStatus *leader = &mtm_shared->member[order_raft(order)->leader];
+	const MtmMemberStatus *self = &mtm_shared->member[mtm_worker_node.node_id];
+	const MtmMemberStatus *leader = &mtm_shared->member[order_raft(mtm_worker_order)->leader];
 
 	/* In an old part of the log, the voter with this ID can be the server that this one replaces */
-	if (mtm_shared->node_state != ORDER_NODE_ONLINE && (!leader->status_known || log_last(store) < leader->log_last))
+	if (mtm_shared->node_state != ORDER_NODE_ONLINE &&
+		(!leader->status_known || log_last(mtm_worker_store) < leader->log_last))
 		return;
-	if (self->id != 0 && self->kind == RAFT_VOTER && log_durable(store) >= mtm_shared->config_index)
-		mtm_node_file_joined(&node);
+	if (self->id != 0 && self->kind == RAFT_VOTER && log_durable(mtm_worker_store) >= mtm_shared->config_index)
+		mtm_node_file_joined(&mtm_worker_node);
 }
 
 static void
@@ -586,7 +549,7 @@ update_members(void)
 	int			n;
 
 	config_dirty = false;
-	if (!log_config_at(store, log_last(store), &config, &len, &config_index))
+	if (!log_config_at(mtm_worker_store, log_last(mtm_worker_store), &config, &len, &config_index))
 		return;
 	n = mtm_config_parse(config, len, members);
 	if (n < 0)
@@ -600,56 +563,11 @@ update_members(void)
 		mtm_duplicate_release_archive();
 
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
-	publish_members(members, n);
+	mtm_worker_publish_members(members, n);
 	mtm_shared->retired = mtm_config_retired(config, len);
 	mtm_shared->config_index = config_index;
 	mtm_stranger_configure(config, len);
 	LWLockRelease(mtm_shared->status_lock);
-}
-
-static void
-publish_status(uint64 now_ms)
-{
-	MtmShared  *s = mtm_shared;
-	enum order_node_state state = mtm_node_state(order, stopped || mtm_shared->disabled, now_ms);
-	struct order_local local = {0};
-	uint64		applied;
-	enum order_node_state before = s->node_state;
-	const uint32 *links = &s->member[node.node_id].figures.links;
-
-	local.state = state;
-	mtm_database_local(order, &local);
-	applied = local.applied;
-	local.log_bytes = applied < log_last(store) ? log_bytes_from(store, applied + 1) : 0;
-	local.figures.links = *links;
-	local.figures.duplicates = mtm_duplicates();
-	order_set_local(order, &local);
-	mtm_publish_status(order, store, &local, node.node_id, needs_rebuild, now_ms);
-	if (local.figures.links != *links)
-	{
-		local.figures.links = *links;
-		order_set_local(order, &local);
-		order_push_status(order);
-	}
-
-	if (state != before)
-	{
-		ereport(LOG,
-				(errmsg("node state: %s", mtm_node_state_name(state))));
-		order_push_status(order);
-		/* who waits for its turn there may wait for hours */
-		if (state == ORDER_NODE_DISABLED || state == ORDER_NODE_STUCK)
-			mtm_database_stopped();
-		else if (state != ORDER_NODE_ONLINE)
-			mtm_database_lost_majority();
-	}
-	if (local.service != told_service)
-		order_push_status(order);
-	told_service = local.service;
-	status_dirty = false;
-	/* last: whoever sees it sees what was published with it */
-	pg_write_barrier();
-	pg_atomic_write_u64(&s->published_ms, mtm_lease_clock_ms());
 }
 
 /* ---- start and loop ---- */
@@ -663,18 +581,20 @@ open_log(struct log_error *error)
 	struct log_options options = {
 		.segment_bytes = SEGMENT_BYTES,
 		.tail_bytes = TAIL_BYTES,
-		.cluster = node.cluster,
+		.cluster = mtm_worker_node.cluster,
 		/* With a new log, this member could help elect a leader that lacks acknowledged commits. */
-		.must_exist = node.has_files,
+		.must_exist = mtm_worker_node.has_files,
 		.skip_damage = true
 	};
 
 	for (bool first = true;; first = false)
 	{
-		struct log_store *opened = log_open(MTM_LOG_DIRECTORY, &options, node.base_index, node.base_term,
-											node.config, node.config_len, error);
+		struct log_store *opened = log_open(MTM_LOG_DIRECTORY, &options,
+											mtm_worker_node.base_index, mtm_worker_node.base_term,
+											mtm_worker_node.config, mtm_worker_node.config_len, error);
 
-		if (opened != NULL || error->status != LOG_NO_SPACE || node.ended[0] != '\0' || mtm_shared->my_id == 0)
+		if (opened != NULL || error->status != LOG_NO_SPACE ||
+			mtm_worker_node.ended[0] != '\0' || mtm_shared->my_id == 0)
 			return opened;
 		if (first)
 			mtm_disk_report_full(error);
@@ -693,21 +613,22 @@ open_store(void)
 	uint64		first;
 	const char *misfit;
 
-	store = open_log(&error);
-	if (node.ended[0] != '\0')
+	mtm_worker_store = open_log(&error);
+	if (mtm_worker_node.ended[0] != '\0')
 	{
-		publish_last_members();
-		stop_consensus(node.ended_cause, node.ended);
+		mtm_worker_publish_last_members();
+		stop_consensus(mtm_worker_node.ended_cause, mtm_worker_node.ended);
 		return;
 	}
-	if (store == NULL)
+	if (mtm_worker_store == NULL)
 	{
 		stop_for_log_error(&error);
 		return;
 	}
 
-	misfit = mtm_database_open(&node, store, &applied);
-	if (error.status == LOG_CORRUPT && (misfit != NULL || !mtm_log_salvage(store, log_first(store))))
+	misfit = mtm_database_open(&mtm_worker_node, mtm_worker_store, &applied);
+	if (error.status == LOG_CORRUPT &&
+		(misfit != NULL || !mtm_log_salvage(mtm_worker_store, log_first(mtm_worker_store))))
 	{
 		stop_for_log_error(&error);
 		return;
@@ -716,18 +637,19 @@ open_store(void)
 	{
 		stop_consensus(MTM_CAUSE_REBUILD,
 					   psprintf("%s; %srebuild needed", misfit,
-								node.lost_position ? "" : "if the database or directory \"" MTM_DIRECTORY "\" was restored without the other, "));
+								mtm_worker_node.lost_position ? "" :
+								"if the database or directory \"" MTM_DIRECTORY "\" was restored without the other, "));
 		return;
 	}
-	mtm_node_file_note_files(&node);
-	mtm_anchor_load(node.cluster);
-	check_anchor(Min(applied, log_last(store)));
-	if (stopped)
+	mtm_node_file_note_files(&mtm_worker_node);
+	mtm_anchor_load(mtm_worker_node.cluster);
+	check_anchor(Min(applied, log_last(mtm_worker_store)));
+	if (mtm_worker_stopped)
 		return;
-	if (!node.joining)
-		mtm_anchor_advance(applied, log_term(store, applied), 0);
+	if (!mtm_worker_node.joining)
+		mtm_anchor_advance(applied, log_term(mtm_worker_store, applied), 0);
 
-	oo.raft.id = node.node_id;
+	oo.raft.id = mtm_worker_node.node_id;
 	oo.raft.election_timeout_ms = Max(mtm_heartbeat_recv_timeout / 2, 2 * mtm_heartbeat_send_timeout);
 	oo.raft.heartbeat_ms = mtm_heartbeat_send_timeout;
 	oo.raft.max_inflight_bytes = PEER_WINDOW_BYTES;
@@ -735,34 +657,34 @@ open_store(void)
 	oo.raft.max_append_bytes = APPEND_BYTES;
 	/* a restored machine may repeat its clock and its process ids */
 	if (!pg_strong_random(&oo.raft.seed, sizeof(oo.raft.seed)))
-		oo.raft.seed = (uint64) GetCurrentTimestamp() ^ ((uint64) MyProcPid << 32) ^ node.node_id;
+		oo.raft.seed = (uint64) GetCurrentTimestamp() ^ ((uint64) MyProcPid << 32) ^ mtm_worker_node.node_id;
 	oo.raft.log_ops = &log_store_raft_ops;
-	oo.raft.log = store;
-	oo.cluster = node.cluster;
+	oo.raft.log = mtm_worker_store;
+	oo.cluster = mtm_worker_node.cluster;
 	oo.epoch = mtm_shared->epoch;
 	oo.nonce = mtm_epoch_nonce();
 	oo.applied = applied;
 	oo.known_commit = applied;
-	log_load_vote(store, &oo.term, &oo.vote);
-	pg_atomic_write_u64(&mtm_shared->log_epoch, log_epoch(store));
+	log_load_vote(mtm_worker_store, &oo.term, &oo.vote);
+	pg_atomic_write_u64(&mtm_shared->log_epoch, log_epoch(mtm_worker_store));
 	oo.certification_memory = (size_t) mtm_certification_memory * 1024 * 1024;
 	oo.propose_window_bytes = PROPOSE_WINDOW_BYTES;
 	oo.server_version = mtm_server_version();
 	oo.product_version = MTM_PRODUCT_VERSION;
 	oo.data = mtm_has_database;
-	oo.copied = node.joining;
+	oo.copied = mtm_worker_node.joining;
 	do
 	{
-		first = log_first(store);
-		order_free(order);
-		order = NULL;
-		order = order_create(&oo, &ops, NULL, mtm_clock_ms());
-	} while (log_first(store) != first);	/* see op_log_entry() */
-	if (order == NULL)
+		first = log_first(mtm_worker_store);
+		order_free(mtm_worker_order);
+		mtm_worker_order = NULL;
+		mtm_worker_order = order_create(&oo, &ops, NULL, mtm_clock_ms());
+	} while (log_first(mtm_worker_store) != first);	/* see op_log_entry() */
+	if (mtm_worker_order == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_OUT_OF_MEMORY),
 				 errmsg("out of memory")));
-	mtm_disk_init(order, store, &disk_callbacks);
+	mtm_disk_init(mtm_worker_order, mtm_worker_store, &disk_callbacks);
 	mtm_database_start(applied);
 }
 
@@ -770,7 +692,7 @@ open_store(void)
 static void
 wait_for_node(void)
 {
-	while (!mtm_node_file_load(&node))
+	while (!mtm_node_file_load(&mtm_worker_node))
 	{
 		if (mtm_node_file_is_lost())
 			ereport(ERROR,
@@ -785,33 +707,6 @@ wait_for_node(void)
 	}
 }
 
-static void
-publish_node(void)
-{
-	MtmShared  *s = mtm_shared;
-	MtmMember	members[MTM_MAX_NODES];
-	int			n = mtm_config_parse(node.config, node.config_len, members);
-	/* not under the lock: the disk may take its time, or fail */
-	uint32		epoch = mtm_next_epoch(mtm_anchor_load_epoch());
-
-	LWLockAcquire(s->status_lock, LW_EXCLUSIVE);
-	/* until the log tells better, so that no peer is taken for a stranger */
-	if (n > 0)
-		publish_members(members, n);
-	s->cluster = node.cluster;
-	strlcpy(s->cluster_uuid, node.cluster_uuid, sizeof(s->cluster_uuid));
-	strlcpy(s->database, node.database, NAMEDATALEN);
-	s->database_oid = node.database_oid;
-	s->origin = node.origin;
-	s->epoch = epoch;
-	s->joined |= node.joining;
-	s->eventual = node.eventual;
-	pg_write_barrier();
-	s->my_id = node.node_id;
-	s->is_node = true;
-	LWLockRelease(s->status_lock);
-}
-
 /* Until this server is known as a node.  What ends that is told to those who ask (node/unstarted.c). */
 static void
 start_node(void)
@@ -822,22 +717,22 @@ start_node(void)
 			mtm_copied_settle();
 		wait_for_node();
 		if (mtm_has_database)
-			mtm_node_file_check_system(&node);
-		mtm_renewal_carry_out(&node);
+			mtm_node_file_check_system(&mtm_worker_node);
+		mtm_renewal_carry_out(&mtm_worker_node);
 		if (mtm_has_database)
-			mtm_node_mark_database(&node);
+			mtm_node_mark_database(&mtm_worker_node);
 		/* before anybody can ask for a number */
-		if (node.eventual)
+		if (mtm_worker_node.eventual)
 		{
-			mtm_database_prepare(&node);
-			mtm_node_file_note_files(&node);
+			mtm_database_prepare(&mtm_worker_node);
+			mtm_node_file_note_files(&mtm_worker_node);
 		}
 		else
 			mtm_received_start(receive_frame);
-		if (mtm_has_database && !node.eventual && mtm_shared->my_id == 0)
-			mtm_db_load(node.database_oid);
-		publish_node();
-		mtm_database_restart(&node);
+		if (mtm_has_database && !mtm_worker_node.eventual && mtm_shared->my_id == 0)
+			mtm_db_load(mtm_worker_node.database_oid);
+		mtm_worker_publish_node();
+		mtm_database_restart(&mtm_worker_node);
 	}
 	PG_CATCH();
 	{
@@ -862,9 +757,9 @@ forget_worker(int code, Datum arg)
 	if (mtm_shared->node_state == ORDER_NODE_ONLINE)
 		mtm_shared->node_state = ORDER_NODE_RECOVERY;
 	mtm_database_end();
-	if (between_turns && order != NULL && mtm_database_end_lease())
+	if (between_turns && mtm_worker_order != NULL && mtm_database_end_lease())
 	{
-		order_goodbye(order);
+		order_goodbye(mtm_worker_order);
 		mtm_links_flush(mtm_clock_ms());
 	}
 	mtm_received_end();
@@ -888,7 +783,7 @@ make_wait_set(WaitEventSet *old)
 	set = mtm_create_wait_set(LOOP_EVENTS);
 	AddWaitEventToSet(set, WL_LATCH_SET, PGINVALID_SOCKET, MyLatch, NULL);
 	AddWaitEventToSet(set, WL_EXIT_ON_PM_DEATH, PGINVALID_SOCKET, NULL, NULL);
-	AddWaitEventToSet(set, WL_SOCKET_READABLE, log_job_fd(store), NULL, store);
+	AddWaitEventToSet(set, WL_SOCKET_READABLE, log_job_fd(mtm_worker_store), NULL, mtm_worker_store);
 	mtm_links_add_events(set);
 	mtm_received_add_events(set);
 	return set;
@@ -900,8 +795,8 @@ time_to_wait(uint64 now_ms)
 	uint64		due = mtm_links_next_due();
 
 	/* after a stop nothing serves these timers, so they would stay due */
-	if (!stopped)
-		due = Min(due, Min(order_next_due(order), mtm_database_next_due()));
+	if (!mtm_worker_stopped)
+		due = Min(due, Min(order_next_due(mtm_worker_order), mtm_database_next_due()));
 	return due <= now_ms || mtm_disk_is_due() ? 0 : (long) Min(due - now_ms, (uint64) MTM_CLOCK_STEP_MS);
 }
 
@@ -924,7 +819,7 @@ serve_server(void)
 static void
 idle_until_shutdown(void)
 {
-	MtmMemberStatus *self = &mtm_shared->member[node.node_id];
+	MtmMemberStatus *self = &mtm_shared->member[mtm_worker_node.node_id];
 
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	mtm_shared->node_state = self->state = ORDER_NODE_DISABLED;
@@ -944,7 +839,7 @@ idle_until_shutdown(void)
 static void
 serve_alone(void)
 {
-	const MtmMemberStatus *me = &mtm_shared->member[node.node_id];
+	const MtmMemberStatus *me = &mtm_shared->member[mtm_worker_node.node_id];
 
 	mtm_duplicate_release_archive();
 	mtm_database_start(0);
@@ -1004,8 +899,8 @@ take_turn(void)
 			if (blind)
 				mtm_received_read_all(now_ms);
 		}
-		else if (events[i].user_data == store)
-			log_job_clear(store);
+		else if (events[i].user_data == mtm_worker_store)
+			log_job_clear(mtm_worker_store);
 		else if ((events[i].events & WL_SOCKET_MASK) != 0 &&
 				 !mtm_received_handle_event(&events[i], now_ms))
 			mtm_links_handle_event(&events[i], now_ms);
@@ -1015,65 +910,65 @@ take_turn(void)
 	note_lost_receivers(now_ms);
 	if (!mtm_database_group_waits(now_ms))
 	{
-		mtm_deferred_deliver(order, now_ms);
-		mtm_database_propose(order, now_ms, stopped, BATCH_BYTES);
+		mtm_deferred_deliver(mtm_worker_order, now_ms);
+		mtm_database_propose(mtm_worker_order, now_ms, mtm_worker_stopped, BATCH_BYTES);
 	}
-	mtm_database_read(order, now_ms, stopped);
-	mtm_database_lock(order, now_ms, stopped);
-	mtm_membership_serve(order, store, now_ms);
-	if (!stopped)
+	mtm_database_read(mtm_worker_order, now_ms, mtm_worker_stopped);
+	mtm_database_lock(mtm_worker_order, now_ms, mtm_worker_stopped);
+	mtm_membership_serve(mtm_worker_order, mtm_worker_store, now_ms);
+	if (!mtm_worker_stopped)
 	{
-		mtm_handover_if_asked(order, now_ms);
-		mtm_handover_if_unknown(order, now_ms);
-		order_tick(order, now_ms);
-		mtm_publish_elections(order_raft(order), now_ms);
-		mtm_database_tick(order, now_ms);
+		mtm_handover_if_asked(mtm_worker_order, now_ms);
+		mtm_handover_if_unknown(mtm_worker_order, now_ms);
+		order_tick(mtm_worker_order, now_ms);
+		mtm_publish_elections(order_raft(mtm_worker_order), now_ms);
+		mtm_database_tick(mtm_worker_order, now_ms);
 		/* a leader sends before its own sync; the others' answers wait for theirs */
-		if (order_raft(order)->role != RAFT_LEADER)
+		if (order_raft(mtm_worker_order)->role != RAFT_LEADER)
 			mtm_disk_start(now_ms);
-		order_flush(order, now_ms);
+		order_flush(mtm_worker_order, now_ms);
 		mtm_links_flush(now_ms);
 		mtm_disk_start(now_ms);
-		mtm_handover_if_stuck(order, store, now_ms);
+		mtm_handover_if_stuck(mtm_worker_order, mtm_worker_store, now_ms);
 	}
 	check_history();
-	mtm_stranger_serve(order, store, node.joining);
+	mtm_stranger_serve(mtm_worker_order, mtm_worker_store, mtm_worker_node.joining);
 	if (mtm_own_addresses_changed() || config_dirty)
 		update_members();
-	if (node.joining && !stopped)
+	if (mtm_worker_node.joining && !mtm_worker_stopped)
 		see_if_joined();
 	mtm_links_tick(now_ms, link_heard_ms);
 
-	mtm_database_track(order);
+	mtm_database_track(mtm_worker_order);
 	if (mtm_database_news())
 	{
-		publish_status(now_ms);
-		order_push_status(order);
-		order_flush(order, now_ms);
+		mtm_worker_publish_status(now_ms);
+		order_push_status(mtm_worker_order);
+		order_flush(mtm_worker_order, now_ms);
 		mtm_links_flush(now_ms);
 	}
-	if (now_ms >= next_status_ms || status_dirty)
+	if (now_ms >= next_status_ms || mtm_worker_status_dirty)
 	{
-		publish_status(now_ms);
+		mtm_worker_publish_status(now_ms);
 		next_status_ms = now_ms + STATUS_PERIOD_MS;
 	}
-	if (!stopped && mtm_retention_due(store, now_ms))
+	if (!mtm_worker_stopped && mtm_retention_due(mtm_worker_store, now_ms))
 	{
 		bool		overrun;
 		uint64		trim_from;
 
-		if (!mtm_retention_run(store, order, &overrun, &trim_from))
-			stop_for_log_error(log_last_error(store));
+		if (!mtm_retention_run(mtm_worker_store, mtm_worker_order, &overrun, &trim_from))
+			stop_for_log_error(log_last_error(mtm_worker_store));
 		else if (overrun)
 			need_rebuild(psprintf("the replicated log that it has not applied exceeds multimaster.max_log_size (%d MB)",
 								  mtm_max_log_size));
 		else
 		{
 			mtm_disk_trim(trim_from);
-			mtm_handover_if_log_is_kept(order, store, now_ms);
+			mtm_handover_if_log_is_kept(mtm_worker_order, mtm_worker_store, now_ms);
 		}
 	}
-	if (!stopped && order_needs_rebuild(order))
+	if (!mtm_worker_stopped && order_needs_rebuild(mtm_worker_order))
 		need_rebuild("the other nodes no longer have the log that it lacks");
 }
 
@@ -1108,24 +1003,24 @@ mtm_consensus_main(Datum arg)
 
 	mtm_received_refuse(MTM_CAUSE_NONE, "");
 	start_node();
-	if (node.eventual)
+	if (mtm_worker_node.eventual)
 	{
 		serve_alone();
 		proc_exit(1);
 	}
 	open_store();
-	if (store == NULL || order == NULL)
+	if (mtm_worker_store == NULL || mtm_worker_order == NULL)
 	{
 		mtm_received_end();
 		idle_until_shutdown();
 		proc_exit(1);
 	}
-	mtm_links_init(node.node_id, node.cluster, mtm_shared->epoch, &callbacks);
+	mtm_links_init(mtm_worker_node.node_id, mtm_worker_node.cluster, mtm_shared->epoch, &callbacks);
 	update_members();
 	while (!is_removed())
 		take_turn();
 
 	/* removed from the cluster: begin anew, waiting to be made a node */
-	log_close(store);
+	log_close(mtm_worker_store);
 	proc_exit(1);
 }
