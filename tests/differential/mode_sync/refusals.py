@@ -40,7 +40,7 @@ REFUSALS = [
     Refusal("write to a table of the extension", r"DELETE FROM mtm\.", "55000", r"cannot change table mtm\.",
             "extensions.md", "Its tables are protected"),
     Refusal("old key of a row without the EXECUTE privilege", r"\b(DELETE|UPDATE \w+ SET id)\b", "42501",
-            r"permission denied for function restricted", "reference/triggers.md",
+            r"permission denied for function restricted", "triggers.md",
             "also evaluates a unique index for the old row", r"(UNIQUE INDEX|ADD EXCLUDE) .*lib\.restricted"),
     Refusal("DDL with different results", r"ALTER TABLE .* any_|EXTENSION generated", "XX001",
             r"the statement has a different result", "reference/ddl.md", "If they differ, the transaction fails."),

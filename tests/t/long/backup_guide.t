@@ -1,4 +1,4 @@
-# The examples of docs/reference/pgbackrest-stanzas.md with the restore procedure of docs/backup.md,
+# The examples for one's own stanzas in docs/reference/backup.md with the restore procedure of docs/backup.md,
 # and what mtm status reports about archives and slots.
 
 use strict;
@@ -11,11 +11,13 @@ use MtmCommand;
 use MtmServer qw(as_server_user free_ports pg_program run_as_server);
 use Test::More;
 
-sub examples_of { return slurp("$FindBin::Bin/../../../docs/$_[0]") =~ /^```\w*\n(.*?)^```/msg; }
+sub page { return slurp("$FindBin::Bin/../../../docs/$_[0]"); }
+sub examples_of { return $_[0] =~ /^```\w*\n(.*?)^```/msg; }
 
-my @examples = examples_of('reference/pgbackrest-stanzas.md');
+my ($section) = page('reference/backup.md') =~ /^## pgBackRest with your own stanzas\n(.*?)(?=^## |\z)/ms or die 'no section on stanzas';
+my @examples = examples_of($section);
 my %unused = map { $_ => 1 } @examples;
-push @examples, examples_of('backup.md');
+push @examples, examples_of(page('backup.md'));
 my $c = MtmCluster->new(cluster => 'standard', nodes => 3, set => ['multimaster.heartbeat_recv_timeout=3s']);
 my $top = $c->{dir};
 my $spare_port = free_ports(1);

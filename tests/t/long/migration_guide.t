@@ -78,7 +78,7 @@ sub example { my ($text) = @_; return localized((grep { index($_, $text) >= 0 } 
 my $first = $new->uri('shop');
 my $expected = psql_ok($first, $rows);
 shell('mkdir -p archive/node1 backup');
-psql_ok($first, split /\n/, example('archive_mode = on'));
+psql_ok($first, split /\n/, example('cp %p /srv/archive'));
 $new->restart;
 mtm_ok('archiving is on', 'status', '--wait', '-d', $first);
 shell(example('pg_dumpall'));
