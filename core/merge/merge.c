@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * merge.c
- *		Which change of a row stays.  See merge.h.
+ *		Row-level conflict resolution for asynchronous clusters.  See merge.h for the rules.
  *
  *-------------------------------------------------------------------------
  */
@@ -14,9 +14,9 @@ merge_row_incarnation(const struct merge_row *row, merge_version horizon)
 		return row->born;
 
 	/*
-	 * Born before the horizon: everybody knows that life.  Who still remembers when it
-	 * was born finds that it was before this; a life that we do not know was
-	 * born after it.
+	 * The row was inserted before the horizon, so every node knows this incarnation.  Report the
+	 * horizon in place of the insert's version.  A node that still remembers that version finds that it
+	 * is no greater than the horizon, while an incarnation that we have not seen yet has a greater one.
 	 */
 	return MISTAKE(LIFE_NOT_SENT) ? 0 : horizon;
 }
@@ -27,6 +27,7 @@ skip(enum merge_conflict conflict)
 	return (struct merge_result) {MERGE_SKIP, conflict};
 }
 
+/* R1: an INSERT replaces the row, unless the key already has a later incarnation */
 static struct merge_result
 apply_insert(struct merge_row *row, const struct merge_change *c)
 {
@@ -53,7 +54,7 @@ merge_apply(struct merge_row *row, merge_version truncated, const struct merge_c
 	if (row->known && row->dead && !(MISTAKE(UPDATE_OUTLIVES_DELETE) && c->version > row->version))
 		return skip(c->op == MERGE_OP_UPDATE ? MERGE_UPDATE_DELETED : MERGE_NONE);
 
-	/* did the origin know the row as it is here? */
+	/* The changes were concurrent if the origin had not seen our version of the row */
 	unseen = row->known && row->version > c->replaced && row->version > c->horizon &&
 		row->version != c->version;
 	if (!row->known)

@@ -1,32 +1,35 @@
 /*-------------------------------------------------------------------------
  *
  * merge.h
- *		Which change of a row stays, when servers write without asking each other.
+ *		Decides which change of a row wins when nodes commit without coordination.
  *
- * A pure function of what is remembered of the row and of the change that
- * arrives: no I/O, no clock, no allocation.  Every server comes to the same
- * row, in whatever order the changes of the others arrive, provided that
+ * The decision is a pure function of the row's version metadata (struct merge_row) and the incoming
+ * change; it does no I/O, reads no clock and allocates nothing.  All nodes converge on the same row, in
+ * whatever order the changes arrive, provided that:
  *
- *	 D1. each arrives once, and after everything that its origin had when it
- *		 was made;
- *	 D2. a version is greater than every version that its origin had seen.
+ * D1. Each change arrives exactly once, and after all changes that its origin had applied when it was
+ *	   made.
+ * D2. Each version is greater than every version that its origin had seen.
  *
- * The rules
- *	 R1. An INSERT begins a life of its key.  Of two lives the later born stays.
- *	 R2. A DELETE ends the life that it saw, and with it all changes of that
- *		 life, also those that are newer.
- *	 R3. Of two changes of one life the newer gives the row its values.
- *	 R4. What is added to a delta column counts in any case, as long as that life
- *		 lasts.
- *	 R5. TRUNCATE ends every life that was born before it.
+ * A key can be inserted, deleted and inserted again.  Each such period is an incarnation of the row,
+ * called a "life" in identifiers, and is identified by the version number of its INSERT ("born").  The
+ * rules are:
  *
- * What is remembered (struct merge_row) is needed only while changes may arrive
- * from somebody who did not know the row as it is.  Up to the horizon nobody
- * can send such a one: it may be forgotten (merge_forget()).
+ * R1. An INSERT begins a new incarnation of its key.  Of two incarnations, the later one wins.
+ * R2. A DELETE ends the incarnation that it saw, and overrides all changes to it, even newer ones.
+ * R3. Of two changes to the same incarnation, the newer one determines the row's values.
+ * R4. An increment of a delta column (a counter) is applied even if its change loses, as long as the
+ *	   incarnation exists.
+ * R5. TRUNCATE ends every incarnation that began before it.
  *
- * It may also stand in several places, some of which are forgotten sooner than others:
- * merge_together().  So a birth that is known once must not become 0 again: beside what an
- * older place still says, a change of the later life would look like one of an earlier.
+ * The metadata is needed only while a change may still arrive from a node that had not seen the row's
+ * current version.  The horizon is the version up to which all nodes have seen all changes, so metadata
+ * at or below it can be discarded (merge_forget()).
+ *
+ * The metadata of one key may be spread over several records, which merge_together() combines, and
+ * which are not all discarded at the same time.  Therefore "born" must never be reset to 0 once it is
+ * known.  Otherwise, when combined with an older record, a change to the later incarnation would appear
+ * to belong to an earlier one.
  *
  *-------------------------------------------------------------------------
  */
@@ -37,21 +40,24 @@
 #include <stdint.h>
 
 /*
- * Time * MERGE_STEP + number of the origin: no two are the same.  A transaction takes one
- * for each of its changes.  The first is its version: of two transactions that changed the
- * same rows, one wins them all.  An INSERT's or TRUNCATE's own one numbers the life that
- * begins or the lives that end.
+ * A version number is a logical time * MERGE_STEP + the number of the origin node, which makes it
+ * unique in the cluster.  A transaction takes one number for each of its changes.  The first is the
+ * version of all its changes, so that of two transactions that changed the same rows, one wins on all
+ * of them.  An INSERT also uses its own number to identify the new incarnation, and a TRUNCATE uses its
+ * own as the cutoff for R5.
  */
 typedef int64_t merge_version;
 
 #define MERGE_STEP		16
 
+/* Version metadata of one key */
 struct merge_row
 {
-	bool		known;			/* changed since the horizon */
-	bool		dead;			/* its life was ended */
-	merge_version born;			/* 0: before the horizon; stays when the rest is forgotten */
-	merge_version version;		/* newest change */
+	bool		known;			/* has the row changed since the horizon? */
+	bool		dead;			/* has this incarnation been deleted? */
+	merge_version born;			/* number of the INSERT, or 0 if that was before the horizon; survives
+								 * merge_forget() */
+	merge_version version;		/* version of the newest change */
 };
 
 enum merge_op
@@ -59,59 +65,67 @@ enum merge_op
 	MERGE_OP_INSERT, MERGE_OP_UPDATE, MERGE_OP_DELETE
 };
 
+/* Version metadata that is replicated with each row change */
 struct merge_change
 {
 	enum merge_op op;
 	merge_version version;
-	merge_version life;			/* INSERT: its own number; else merge_row_incarnation() at the origin */
-	merge_version replaced;		/* version of the row that it changed.  Forgotten there: 0, or
-								 * the horizon if that has moved since the one below */
-	merge_version horizon;		/* of the origin */
+	merge_version life;			/* incarnation: an INSERT's own number, or else the result of
+								 * merge_row_incarnation() on the origin */
+	merge_version replaced;		/* the row's previous version on the origin.  If that was already discarded: 0,
+								 * or the origin's current horizon if it had advanced past the next field */
+	merge_version horizon;		/* the origin's horizon when it committed */
 };
 
 enum merge_verdict
 {
-	MERGE_TAKE,					/* the row is as the change says; deltas are added */
-	MERGE_KEEP,					/* the row keeps its values; deltas are added */
-	MERGE_SKIP					/* nothing happens to the row */
+	MERGE_TAKE,					/* apply the change, including its delta increments */
+	MERGE_KEEP,					/* keep the local values, and apply only delta increments */
+	MERGE_SKIP					/* ignore the change */
 };
 
 enum merge_conflict
 {
 	MERGE_NONE,
 	MERGE_INSERT_EXISTS,
-	MERGE_UPDATE_ORIGIN_CHANGE, /* two updates that did not know each other */
+	MERGE_UPDATE_ORIGIN_CHANGE, /* two concurrent updates */
 	MERGE_UPDATE_DELETED,
 	MERGE_DELETE_UPDATED,
-	MERGE_OLD_LIFE,				/* the key was given to another row meanwhile */
+	MERGE_OLD_LIFE,				/* the key has since been reused for another row */
 	MERGE_TRUNCATED
 };
 
 struct merge_result
 {
 	enum merge_verdict verdict;
-	enum merge_conflict conflict;	/* TAKE: what was there lost; else the change did */
+	enum merge_conflict conflict;	/* with MERGE_TAKE the local row lost the conflict, otherwise the incoming
+									 * change did */
 };
 
-/* What an UPDATE or DELETE of this row says about the life that it saw.  horizon: no older than
- * the one by which *row was forgotten */
+/*
+ * Returns the incarnation that a local UPDATE or DELETE of this row must report in merge_change.life.
+ * "horizon" must be at least the one that was passed to merge_forget() for *row.
+ */
 extern merge_version merge_row_incarnation(const struct merge_row *row, merge_version horizon);
 
-/* A change of another server arrives.  truncated: version of the table's newest TRUNCATE, 0:
- * none since the horizon.  *row becomes what is to be remembered. */
+/*
+ * Decides what to do with a change from another node, and updates *row to the metadata that the caller
+ * must store.  "truncated" is the version of the table's newest TRUNCATE, or 0 if there was none since
+ * the horizon.
+ */
 extern struct merge_result merge_apply(struct merge_row *row, merge_version truncated,
 									   const struct merge_change *change);
 
-/* A change made here, with a version that is greater than all in *row */
+/* Records a local change in *row.  Its version must be greater than all versions in *row. */
 extern void merge_local(struct merge_row *row, enum merge_op op, merge_version version,
 						merge_version life);
 
-/* What *other remembers of the same key is added, in any order */
+/* Combines another record for the same key into *row.  The order of the calls does not matter. */
 extern void merge_together(struct merge_row *row, const struct merge_row *other);
-/* ... and when all is together: is anything of it above the horizon? */
+/* Discards the metadata in *row unless it is above the horizon.  Combine all records first. */
 extern void merge_forget(struct merge_row *row, merge_version horizon);
 
-/* ---- a deliberate mistake, to see whether the simulator finds it ---- */
+/* ---- bugs that can be injected, to test that the simulator detects them ---- */
 
 enum merge_mistake
 {

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * init.c
- *		shared_preload_libraries = 'bdr' loads multimaster.
+ *		Loads multimaster when shared_preload_libraries names "bdr".
  *
  *-------------------------------------------------------------------------
  */
