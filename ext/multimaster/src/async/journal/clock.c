@@ -1,18 +1,18 @@
 /*-------------------------------------------------------------------------
  *
  * clock.c
- *		Numbers for what a transaction changes: greater than all that this node has
- *		given or seen, and no other node's.
+ *		A hybrid logical clock, which assigns the version numbers of changes.
  *
- * A number is the time in microseconds, with 12 bits below it: 8 that count, and 4 for
- * the node.  When what arrives is ahead of this node's clock, the numbers go on from
- * there.  So who changes a row after he has seen it wins, whatever the clocks say, and a
- * clock that is wrong does no more than to decide between changes that did not know each
- * other.
+ * Each number is unique in the cluster, and greater than all that this node has assigned or received.
+ * It consists of the time in microseconds, an 8-bit counter, and 4 bits for the node.  If a received
+ * number is ahead of the local clock, we continue from that number.  So a change always wins against
+ * the changes that its node had already seen, and clock skew affects only which of two concurrent
+ * changes wins.
  *
- * After a start, numbers continue from the bound on disk (J3), which may lie in the future.  A
- * change with such a number would win against later changes of other nodes.  So a clean shutdown
- * lowers the bound to what was used, and after a crash commits wait until its time has come.
+ * After a restart, numbers continue from the bound on disk (J3 in journal.h), which may lie in the
+ * future.  A change with such a number would win against later changes of other nodes.  To avoid that,
+ * a clean shutdown lowers the bound to the last number used, and after a crash, commits wait until the
+ * wall clock has reached the bound.
  *
  *-------------------------------------------------------------------------
  */
@@ -29,18 +29,19 @@
 
 #define CLOCK_FILE		MTM_DIRECTORY "/clock"
 #define TIME_BITS		12
-/* In the year 2070 */
+/* The highest supported number, which corresponds to the year 2070 */
 #define LAST_NUMBER		((merge_version) 70 * 365 * USECS_PER_DAY << TIME_BITS)
+
 /*
- * The bound is so far ahead of what is given, and is moved when half of that is used up.  This is
- * also the longest wait after a crash.
+ * How far the bound on disk is set ahead of the clock.  It is advanced again when half of this margin
+ * is used up.  This is also the longest that a commit waits after a crash.
  */
 #define AHEAD			((merge_version) 2 * USECS_PER_SEC << TIME_BITS)
 
-/* This transaction has numbers */
+/* Has this transaction taken version numbers, and when did it first do so? */
 static bool in_commit = false;
 static instr_time began;
-/* ... has changed mtm.members */
+/* Has this transaction changed mtm.members? */
 static bool changed_members = false;
 
 static merge_version
@@ -59,7 +60,7 @@ write_bound(merge_version bound)
 	mtm_write_text_file(CLOCK_FILE, text);
 }
 
-/* J3.  Errors out when the file can't be written. */
+/* J3: advances the bound on disk beyond "used".  Raises an error if the file cannot be written. */
 static void
 move_bound(merge_version used)
 {
@@ -83,7 +84,7 @@ move_bound(merge_version used)
 	LWLockRelease(mtm_journal->lock);
 }
 
-/* At shutdown.  A session that still commits afterward raises the bound again. */
+/* Lowers the bound to the clock at shutdown.  A session that commits afterward raises it again. */
 static void
 lower_bound(int code, Datum arg)
 {
@@ -92,7 +93,7 @@ lower_bound(int code, Datum arg)
 
 	if (!mtm_shared->is_node || !LWLockConditionalAcquire(j->lock, LW_EXCLUSIVE))
 		return;
-	/* In memory first, so that no number passes the value in the file */
+	/* Lower it in memory first, so that no assigned number can exceed the value in the file */
 	SpinLockAcquire(&j->mutex);
 	bound = j->bound = Min(j->bound, j->clock + 1);
 	SpinLockRelease(&j->mutex);
@@ -102,8 +103,8 @@ lower_bound(int code, Datum arg)
 }
 
 /*
- * Is the bound of the previous run still in the future?  Any excess over AHEAD comes from a wrong
- * clock, and is not waited for.  The caller holds the mutex.
+ * Is the bound left by the previous run still in the future?  If it is more than AHEAD past the start,
+ * some clock was wrong, and we do not wait for the excess.  The caller must hold the mutex.
  */
 static bool
 is_before_start(merge_version now)
@@ -113,7 +114,7 @@ is_before_start(merge_version now)
 	return now >= j->start_time && now < Min(j->start_clock, j->start_time + AHEAD);
 }
 
-/* J3 */
+/* J3: at server startup, resumes the clock from the bound on disk */
 void
 mtm_journal_start(bool has_run)
 {
@@ -124,10 +125,14 @@ mtm_journal_start(bool has_run)
 
 	SpinLockAcquire(&j->mutex);
 	j->start_clock = Max(j->clock, bound);
-	/* also if that clock is set back: see check_memory() in read.c */
+	/* Kept separately, as it may be below start_clock; see check_memory() in read.c */
 	j->start_time = wall_clock();
 	j->clock = Max(j->start_clock, j->start_time);
-	/* The others may lack what an earlier run wrote, and the file may be lost or old. */
+
+	/*
+	 * Other nodes may still lack changes of an earlier run.  The clock file may be missing or stale, so
+	 * assume that those changes extend to the present.
+	 */
 	j->own_newest = Max(j->own_newest, has_run ? j->clock : bound);
 	j->promised = 0;
 	j->bound = Max(j->bound, bound);
@@ -193,12 +198,12 @@ mtm_numbers_note(merge_version seen)
 	SpinLockRelease(&j->mutex);
 	if (enough)
 		return;
-	/* another node's clock is far ahead */
+	/* The sender's clock is beyond our bound, so advance the bound first */
 	move_bound(seen);
 	mtm_numbers_note(seen);
 }
 
-/* With the mutex held */
+/* Is the outcome of DDL that originated here unknown?  The caller must hold the mutex. */
 static bool
 own_is_unsettled(void)
 {
@@ -224,7 +229,7 @@ mtm_numbers_settled(void)
 	merge_version lowest = PG_INT64_MAX;
 
 	SpinLockAcquire(&j->mutex);
-	/* J1 */
+	/* J1: our own DDL counts as committing until its outcome is known */
 	if (own_is_unsettled())
 		lowest = j->unsettled;
 	for (int i = 0; i < j->n_processes; i++)
@@ -236,7 +241,7 @@ mtm_numbers_settled(void)
 	}
 	if (lowest == PG_INT64_MAX)
 	{
-		/* time goes on without commits, too: who waits for it forgets what is older */
+		/* Advance the clock even when idle, so that the horizon moves and old versions can be discarded */
 		if (j->clock < now && now < j->bound)
 			j->clock = now;
 		lowest = Min(j->clock + 1, j->bound);
@@ -255,7 +260,11 @@ mtm_numbers_housekeeping(void)
 
 	SpinLockAcquire(&mtm_journal->mutex);
 	used = Max(mtm_journal->clock, now);
-	/* Otherwise each of several quick crashes would push the bound further ahead */
+
+	/*
+	 * Leave the bound alone until the wall clock has reached it.  Otherwise each crash in a quick
+	 * series would push it further into the future.
+	 */
 	enough = is_before_start(now) || used + AHEAD / 2 < mtm_journal->bound;
 	SpinLockRelease(&mtm_journal->mutex);
 	if (!enough)
@@ -276,7 +285,7 @@ mtm_members_are_changing(void)
 	return changed_members;
 }
 
-/* J2 */
+/* J2: advances commit_lsn, up to which readers flush the WAL before they send entries */
 static void
 note_commit_record(void)
 {
@@ -287,7 +296,10 @@ note_commit_record(void)
 		;
 }
 
-/* J1: visible by now, or gone.  Raises no error and asks for no memory */
+/*
+ * Transaction callback.  The transaction is now visible or aborted, so it stops counting as committing
+ * (J1).  Must not raise errors or allocate memory.
+ */
 void
 mtm_journal_transaction(XactEvent event)
 {
@@ -314,7 +326,7 @@ mtm_journal_transaction(XactEvent event)
 			mtm_count_commit();
 			mtm_latency_count(&began, &began);
 		}
-		/* A reader that finds us finished must also see commit_lsn (J2) */
+		/* J2: a reader that sees our slot cleared must also see the new commit_lsn */
 		pg_memory_barrier();
 		pg_atomic_write_u64(&j->in_commit[mtm_my_procno], 0);
 		if (event == XACT_EVENT_COMMIT)

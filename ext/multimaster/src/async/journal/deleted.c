@@ -1,11 +1,12 @@
 /*-------------------------------------------------------------------------
  *
  * deleted.c
- *		Deleted rows that may have to come back.
+ *		Keeps copies of deleted rows that a foreign key may require us to restore.
  *
- * Another node may have written a row that refers to one which is deleted here.  Where the
- * foreign key forbids to delete what is referred to, or the row that refers cannot be changed,
- * the deleted row comes back (replication/async_merge/foreign.c): with the values that it had.
+ * While a row is deleted here, another node may insert a row that references it.  If the foreign key
+ * forbids deleting a referenced row, or the referencing row cannot be changed, the merge restores the
+ * deleted row with its former values (replication/async_merge/foreign.c).  Those values are kept as
+ * text in mtm.deleted_rows.  From version 1.6 of the extension on, images.c is used instead.
  *
  *-------------------------------------------------------------------------
  */
@@ -61,6 +62,7 @@ mtm_rows_can_change(Oid relid)
 	return true;
 }
 
+/* Is the table referenced by a foreign key that could require restoring a deleted row? */
 static bool
 is_kept_by_reference(Relation rel)
 {
@@ -91,8 +93,8 @@ keep(Relation rel, TupleTableSlot *row)
 	values[0] = ObjectIdGetDatum(RelationGetRelid(rel));
 
 	/*
-	 * Use the clock that the horizon follows, which may be ahead of the server's.  No two rows
-	 * get the same time, or their physical order would decide which is the newer.
+	 * Use the logical clock, which the horizon follows and which may be ahead of the system clock.
+	 * Timestamps must be distinct, or the physical order of two rows would decide which is newer.
 	 */
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->deleted_at = Max(mtm_journal->deleted_at + 1, mtm_version_time(mtm_journal->clock));
@@ -113,7 +115,7 @@ mtm_deleted_keep(Relation rel, TupleTableSlot *row)
 
 	if (rel->trigdesc == NULL)
 		return;
-	/* a merge's own memory lasts as long as the table is open */
+	/* Use a temporary context, since the merge does not reset its own until it closes the table */
 	context = AllocSetContextCreate(CurrentMemoryContext, "multimaster deleted row", ALLOCSET_DEFAULT_SIZES);
 	old = MemoryContextSwitchTo(context);
 	if (is_kept_by_reference(rel))
@@ -155,8 +157,9 @@ mtm_deleted_find(Oid relid, bool (*is_wanted) (const char *row, void *arg), void
 }
 
 /*
- * Only one transaction at a time deletes rows.  A self-conflicting lock on the table would also
- * wait for REINDEX CONCURRENTLY, which in turn waits for our snapshot.
+ * Opens mtm.deleted_rows, and locks out other transactions that delete from it.  We use an object lock,
+ * because a self-conflicting table lock would also wait for REINDEX CONCURRENTLY, which in turn waits
+ * for our snapshot.
  */
 static Relation
 open_to_delete(void)
@@ -168,8 +171,9 @@ open_to_delete(void)
 }
 
 /*
- * A statement changes definitions: all nodes have the same rows, so nobody refers to a deleted one.
- * And those that are kept may not fit their tables any more.  With an active snapshot.
+ * Discards all saved rows when DDL commits.  All nodes have the same rows at that point, so none
+ * references a deleted row, and the saved rows might not match the new table definitions.  Requires an
+ * active snapshot.
  */
 void
 mtm_deleted_forget_all(void)
@@ -184,7 +188,7 @@ mtm_deleted_forget_all(void)
 	table_close(rel, NoLock);
 }
 
-/* Those that were kept up to then, by transactions before that one */
+/* Deletes the rows that were saved no later than "time" by transactions older than xid */
 static void
 forget_before(TimestampTz time, TransactionId xid)
 {
@@ -197,7 +201,7 @@ forget_before(TimestampTz time, TransactionId xid)
 	scan = systable_beginscan(rel, InvalidOid, false, SnapshotSelf, 1, &key);
 	while (HeapTupleIsValid(tuple = systable_getnext(scan)))
 	{
-		/* The raw xmin, because VACUUM FULL and CLUSTER freeze even the newest rows */
+		/* Use the raw xmin, because VACUUM FULL and CLUSTER freeze even the newest rows */
 		if (TransactionIdPrecedes(HeapTupleHeaderGetRawXmin(tuple->t_data), xid))
 			CatalogTupleDelete(rel, &tuple->t_self);
 	}
@@ -206,10 +210,12 @@ forget_before(TimestampTz time, TransactionId xid)
 }
 
 /*
- * Nobody can refer to a row any more when the horizon has passed its deletion.  That gets its
- * number at the commit, however long after the row was kept.  So one call notes which
- * transactions have ended, and a number above theirs; a later one forgets their rows.  With
- * an active snapshot.
+ * Discards the saved rows that are no longer needed.  Requires an active snapshot.
+ *
+ * No new reference to a row can arrive once the horizon has passed its deletion.  However, the deletion
+ * gets its version only at commit, which may be long after the row was saved.  So we work in two steps.
+ * One call notes which transactions have ended, and a clock value that covers their versions.  A later
+ * call deletes their rows, once the horizon has reached that value.
  */
 void
 mtm_deleted_forget(merge_version horizon)

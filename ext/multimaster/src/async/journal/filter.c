@@ -1,14 +1,14 @@
 /*-------------------------------------------------------------------------
  *
  * filter.c
- *		Is anything known about a row?  Mostly not, and then its version need not be
- *		looked up.
+ *		Bloom filters that avoid most lookups of row versions.
  *
- * A Bloom filter for each generation of row_versions, in shared memory.
+ * Most rows have not changed recently, and so have no version record.  Each generation of
+ * mtm.row_versions has a Bloom filter in shared memory, which detects that without an index scan.
  *
- * B1. Its bits are set before the row is written, so before anybody could miss it.
- * B2. After a start it is empty, and not used until the exchange process has read the
- *	   table.
+ * B1. A row's bits are set before its version record is written, so the filter never hides a record.
+ * B2. After a restart, a filter is empty, and is not used until the exchange process has rebuilt it
+ *	   from the table.
  *
  *-------------------------------------------------------------------------
  */
@@ -23,19 +23,22 @@
 #include "journal_private.h"
 
 #define AREA_NAME	"multimaster versions"
-/* 1 MB: with a million rows, one of 25 is looked up in vain */
+/* 1 MB per filter, which gives about 4% false positives with a million rows */
 #define WORDS		(256 * 1024)
 #define PROBES		3
 
 typedef struct Filter
 {
-	pg_atomic_uint32 is_valid;	/* B2 */
+	pg_atomic_uint32 is_valid;	/* B2: zero until the filter covers the whole table */
 	pg_atomic_uint32 word[WORDS];
 } Filter;
 
 static Filter *filters;
 
-/* All bits of a row are in one word: one miss of the cache, and for a new process one of a page */
+/*
+ * Returns the filter word for a row, and its mask in *bits.  Keeping all bits in one word limits a
+ * probe to one cache miss, and in a new process to one page fault.
+ */
 static inline pg_atomic_uint32 *
 bits_of(int generation, const MtmRowKey *key, uint32 *bits)
 {
@@ -82,7 +85,7 @@ mtm_filter_clear(int generation)
 	pg_atomic_write_u32(&f->is_valid, 1);
 }
 
-/* B2 */
+/* B2: rebuilds each filter that is not valid yet by scanning its table */
 void
 mtm_filter_fill(void)
 {
@@ -96,7 +99,7 @@ mtm_filter_fill(void)
 			continue;
 		StartTransactionCommand();
 		rel = mtm_generation_open(g, MTM_TABLE_VERSIONS, AccessShareLock);
-		/* those that are being written, too */
+		/* Use SnapshotAny to include the records of transactions in progress */
 		scan = table_beginscan(rel, SnapshotAny, 0, NULL);
 		slot = table_slot_create(rel, NULL);
 		while (table_scan_getnextslot(scan, ForwardScanDirection, slot))

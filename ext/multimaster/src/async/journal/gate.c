@@ -1,23 +1,29 @@
 /*-------------------------------------------------------------------------
  *
  * gate.c
- *		Tables closed to writers, while definitions change.
+ *		A write barrier, the "gate", which blocks writes to tables during DDL in an asynchronous
+ *		cluster.
  *
- * One session at a time holds the gate.  It closes some relations or all of them, in one or more
- * rounds.  Writers register each relation before they change it.  TRUNCATE and setval() count, as
- * must everything that names an object in the journal.
+ * Rows written under an old table definition must not reach a node that has the new one.  DDL therefore
+ * takes the gate, which one session can hold at a time, and blocks writes to ("closes") some or all
+ * relations, in one or more rounds.  A writer registers ("enters") each relation before it changes it.
+ * That includes TRUNCATE and setval(), and must include anything else that names an object in the
+ * journal.
  *
- * G1. A round waits for the transactions that have registered a closed relation.  They may go on
- *	   to change the relations of that round.  All other writers of closed relations wait.
- * G2. Nobody is admitted to a relation of an earlier round, whose definition may have changed.
- * G3. The list of relations is not durable.  After a restart, a stored statement closes all.
- * G4. A relation that the DDL does not lock is *held* instead, in a last round.  Its rows must not be in transit
- *	   while the DDL commits, but an open transaction may commit them afterwards.  So only commits wait, and are
- *	   waited for.  Waiting for more would deadlock with a writer that goes on to a locked table.
- * G5. When all relations are held, those whose rows use arbitrary definitions count as closed.
+ * G1. A round waits for the transactions that have already registered a blocked relation.  These may go
+ *	   on to change any relation of that round.  All other writers of blocked relations wait.
+ * G2. No writer is admitted to a relation of an earlier round, whose definition may have changed.
+ * G3. The list of relations is not durable.  After a restart, stored DDL whose outcome is unknown
+ *	   blocks all relations.
+ * G4. A relation that the DDL does not lock is only "held", in a final round.  Its rows must not be in
+ *	   transit while the DDL commits, but an open transaction may commit them afterward.  So holding
+ *	   blocks only commits, and waits only for commits.  Waiting for whole transactions would deadlock
+ *	   with a writer that goes on to a locked table.
+ * G5. When all relations are held, those whose rows can depend on arbitrary objects, for example
+ *	   through user-defined code, count as blocked.
  *
- * A waiting transaction may already hold locks.  If the gate cannot open before it ends, it is
- * aborted, because PostgreSQL's deadlock detector knows nothing of this wait.
+ * A waiting transaction may already hold locks.  If the DDL cannot finish before that transaction ends,
+ * we abort the transaction, because PostgreSQL's deadlock detector does not see this wait.
  *
  *-------------------------------------------------------------------------
  */
@@ -41,14 +47,17 @@
 /* A transaction that changes more relations counts as a writer of all */
 #define WRITER_RELATIONS	128
 
-/* Changed by its process with the lock held in shared mode, and by others in exclusive mode */
+/*
+ * State of one writing transaction.  Its own process changes it with the gate's lock held in shared
+ * mode; other processes need exclusive mode.
+ */
 typedef struct Writer
 {
-	int			pid;			/* 0 until the transaction has entered */
-	bool		awaited;		/* G1 */
+	int			pid;			/* 0 until the transaction has registered */
+	bool		awaited;		/* G1: the gate's holder is waiting for this transaction */
 	bool		overflowed;
-	bool		commits;		/* G4 */
-	bool		uses_definitions;	/* G5 */
+	bool		commits;		/* G4: the transaction has begun to commit */
+	bool		uses_definitions;	/* G5: its rows can depend on arbitrary objects */
 	int			n_relations;
 	Oid			relations[WRITER_RELATIONS];
 } Writer;
@@ -58,12 +67,12 @@ typedef struct Gate
 	LWLock	   *lock;			/* taken before the journal's mutex */
 	merge_version newest;		/* see mtm_writers_newest(); protected by that mutex */
 	int			n_closed;
-	int			n_earlier;		/* G2: the first so many of them */
+	int			n_earlier;		/* G2: how many of closed[] were blocked in earlier rounds */
 	Oid			closed[MTM_MAX_CLOSED_RELATIONS];
 	bool		holds_all;
 	int			n_held;
 	Oid			held[MTM_MAX_CLOSED_RELATIONS];
-	Writer		writers[FLEXIBLE_ARRAY_MEMBER]; /* by process number */
+	Writer		writers[FLEXIBLE_ARRAY_MEMBER]; /* indexed by pgprocno */
 } Gate;
 
 typedef enum Admission
@@ -82,7 +91,7 @@ typedef enum Purpose
 
 static Gate *gate = NULL;
 
-/* Set while this transaction has entered, so that other commits need not touch shared memory */
+/* Our slot, or NULL if this transaction has not registered and so need not touch shared memory at its end */
 static Writer *me = NULL;
 static Oid	last_entered = InvalidOid;
 
@@ -116,7 +125,10 @@ is_held(const Writer *writer)
 
 /* ---- writers ---- */
 
-/* Does this transaction block a process that has to finish before the gate opens? */
+/*
+ * Does this transaction block a process that must finish before the gate is released?  through_merge
+ * counts the applier among those processes.
+ */
 static bool
 blocks_ddl(bool through_merge)
 {
@@ -151,6 +163,7 @@ mtm_gate_holder_waits_for_me(void)
 	return result;
 }
 
+/* Registers this transaction as a writer of relid, which may be InvalidOid, if the gate admits it */
 static Admission
 try_enter(Oid relid, Purpose purpose)
 {
@@ -189,13 +202,14 @@ try_enter(Oid relid, Purpose purpose)
 	return result;
 }
 
+/* Like try_enter(), but waits until admitted, and raises an error on a deadlock */
 static void
 enter(Oid relid, Purpose purpose)
 {
 	long		look_ms = LOOK_MIN_MS;
 	Admission	admission;
 
-	/* it may have been closed before the server started */
+	/* DDL stored before a restart may still block writes (G3) */
 	mtm_journal_load();
 	while ((admission = try_enter(relid, purpose)) == MUST_WAIT)
 	{
@@ -265,7 +279,7 @@ mtm_journal_entered(List **relids)
 	return me == NULL || !me->overflowed;
 }
 
-/* ---- closing ---- */
+/* ---- the session that blocks writes ---- */
 
 bool
 mtm_writers_acquire(int allowed, bool anyway)
@@ -279,7 +293,7 @@ mtm_writers_acquire(int allowed, bool anyway)
 	{
 		j->closed_by = MyProcPid;
 		j->allowed = allowed;
-		/* the relations of an unsettled statement stay closed */
+		/* Relations stay blocked while the outcome of stored DDL is unknown */
 		if (j->unsettled == 0)
 		{
 			j->confined = true;
@@ -328,7 +342,7 @@ mtm_writers_close(List *relids, bool all)
 	for (Writer *writer = gate->writers; writer < gate->writers + j->n_processes; writer++)
 		writer->awaited = writer->pid != 0 && writer->pid != j->allowed && (all || has_entered(writer, gate->closed, gate->n_closed));
 	LWLockRelease(gate->lock);
-	/* G2: a waiting writer may be awaited now */
+	/* Wake blocked writers, since this round may now be waiting for one of them (G1, G2) */
 	ConditionVariableBroadcast(&j->gate_changed);
 }
 
@@ -398,7 +412,11 @@ writes_any(const Oid *relids, int n)
 	return false;
 }
 
-/* Repairs of open relations must not count, or DDL would never find the nodes caught up */
+/*
+ * Called when the merge has journaled a conflict repair.  If that touched a blocked or held relation,
+ * the DDL must wait until it is replicated.  Other repairs must not count, or the DDL might never find
+ * all nodes caught up.
+ */
 void
 mtm_writers_note_repair(void)
 {
@@ -412,7 +430,7 @@ mtm_writers_note_repair(void)
 		mtm_writers_note_quiet();
 }
 
-/* ---- start ---- */
+/* ---- initialization ---- */
 
 static void
 init_memory(void *memory)

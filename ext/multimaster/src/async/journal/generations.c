@@ -1,17 +1,16 @@
 /*-------------------------------------------------------------------------
  *
  * generations.c
- *		The tables of the journal and of the rows' versions: three of each, used and
- *		emptied in turn.
+ *		Rotates the journal and row version tables, of which there are three generations.
  *
- * Deleting rows one by one would cost as much as writing them, and leave their space to
- * VACUUM.  So a table is written until it is large, and emptied as a whole when everybody
- * has what is in it.  While a node is away, nothing can be emptied, and the newest table
- * grows.
+ * Deleting old rows one by one would cost as much as writing them, and would leave work for VACUUM.
+ * Instead, we write to one generation until it is large, switch to the next, and truncate the old one
+ * when all nodes have merged its contents.  While a node is down, nothing can be truncated, and the
+ * newest generation keeps growing.
  *
- * N1. The generation changes in the same step in which numbers are given: each has the
- *	   numbers between those of its neighbours.
- * N2. What is above the horizon stays.
+ * N1. The current generation changes under the same mutex under which numbers are assigned, so the
+ *	   generations cover consecutive ranges of numbers.
+ * N2. A generation is not truncated while it may contain anything above the horizon.
  *
  *-------------------------------------------------------------------------
  */
@@ -34,7 +33,7 @@
 #include "base/compat/relation.h"
 #include "journal_private.h"
 
-/* A generation that is larger gives way to the next one */
+/* Size above which we switch to the next generation */
 #define LARGE_BLOCKS	(64 * 1024 * 1024 / BLCKSZ)
 
 static const char *const table_name[] = {
@@ -150,6 +149,7 @@ mtm_journal_newest_of(int node)
 	return newest;
 }
 
+/* Updates a generation's row in mtm.generations.  A serial of 0 marks it as empty. */
 static void
 write_serial(int generation, int64 serial)
 {
@@ -173,7 +173,7 @@ write_serial(int generation, int64 serial)
 	table_close(rel, NoLock);
 }
 
-/* N1 */
+/* N1: makes "next" the current generation, first on disk and then atomically in shared memory */
 static void
 begin_next(int next, int64 serial)
 {
@@ -202,7 +202,10 @@ lock_all(int generation)
 	return true;
 }
 
-/* N2.  Somebody who reads there is not waited for: another time will do */
+/*
+ * Truncates a generation that the horizon has passed (N2).  If its tables are in use, we do not wait; a
+ * later call will try again.
+ */
 static void
 empty(int generation)
 {

@@ -1,43 +1,51 @@
 /*-------------------------------------------------------------------------
  *
  * journal.h
- *		What a node of an asynchronous cluster writes down for the others.
+ *		The journal, in which a node of an asynchronous cluster records its transactions for the other
+ *		nodes.
  *
- * There is no common log: a commit asks nobody.  Its changes go into the node's
- * journal, a table, in the same transaction; the others fetch them (replication/async_merge/).  What
- * arrives may be older than what is here, so each row that was changed has its
- * version remembered until nobody can send an older one (core/merge/merge.h).
+ * An asynchronous cluster has no shared log, and a commit does not wait for other nodes.  Instead, each
+ * transaction inserts its changes as an entry into a local table, the journal, from which the other
+ * nodes fetch them (replication/async_merge/).  An incoming change may be older than the local row, so
+ * we also keep the version of each changed row until no older change can arrive (core/merge/merge.h).
  *
- *	 clock.c		numbers that are greater than all before, on every node
- *	 state.c		what is known of the others, in memory and on disk
- *	 generations.c	the tables, which are emptied in turn
- *	 indexes.c		... and their indexes
- *	 versions.c		rows that were changed lately
- *	 filter.c		... and that most others were not
+ * Versions and journal positions ("places") are both numbers from a hybrid logical clock.  A node
+ * "promises" a number by reporting that it will make no further entry visible at or below it.  The
+ * horizon is the number up to which every node is known to have merged all changes.  A "statement" is a
+ * DDL transaction, which all nodes store before it commits (async/ddl_agreement/); it is "unsettled"
+ * until its outcome is known.  The exchange process is the applier of an asynchronous cluster.
+ *
+ *	 clock.c		the hybrid logical clock
+ *	 state.c		replication progress and the horizon, in memory and on disk
+ *	 generations.c	rotation of the journal and version tables
+ *	 indexes.c		access to the indexes of those tables
+ *	 versions.c		versions of recently changed rows
+ *	 filter.c		Bloom filters that avoid most version lookups
  *	 cells.c		versions of single columns
  *	 shares.c		what concurrent upserts have added to a counter
  *	 images.c		earlier states of rows, for conflict resolution
- *	 deleted.c		the same before version 1.6 of the extension: deleted rows only
- *	 seen.c			what the origin of an entry had merged
- *	 write.c		a transaction's changes into the journal, at its commit
- *	 read.c			mtm.read_journal()
+ *	 deleted.c		copies of deleted rows, used instead before version 1.6 of the extension
+ *	 seen.c			which changes the origin of an entry had merged
+ *	 write.c		writes a transaction's entry at commit
+ *	 read.c			mtm.read_journal(), which other nodes call
  *	 own_timeline.c	this server's starts, to detect a restored data directory
- *	 timelines.c	... and those of the other nodes
- *	 wait.c			until changes have arrived
- *	 gate.c			tables closed to writers, while definitions change
+ *	 timelines.c	the starts of the other nodes
+ *	 wait.c			waits for changes to be replicated
+ *	 gate.c			blocks writes to tables during DDL
  *
- * J1. A number is taken and entered as in commit in one step, and stays so until the
- *	   transaction is visible or gone.  A reader looks for the lowest one in commit, then
- *	   takes its snapshot, and returns what is below: nothing older follows.  A statement
- *	   that was stored may still happen when its transaction is gone, or after a start: it
- *	   stays in commit until that is known.  So no horizon passes it, and all get it before
- *	   the rows that follow.
- * J2. What is answered is on this node's disk.
- * J3. A number that was given or promised is below the bound in pg_multimaster/clock,
- *	   and the clock begins there after a start.
- * J4. The horizon is on disk before anybody uses it.  It never goes back.
- * J5. It moves while sessions commit.  What is said of a row that was forgotten goes by a
- *	   horizon that was read after the row was looked up, so that it lies behind its birth.
+ * J1. A transaction takes its numbers and advertises itself as committing in one atomic step, and stays
+ *	   advertised until it is visible or has aborted.  A reader first finds the lowest number that is
+ *	   committing, then takes its snapshot, and returns only entries below that number.  Thus no older
+ *	   entry can appear later.  Stored DDL may still take effect after its transaction has aborted or
+ *	   the server has restarted, so it counts as committing until its outcome is known.  The horizon
+ *	   therefore cannot pass it, and all nodes receive it before the rows that follow it.
+ * J2. Everything that is sent to another node has been flushed to this node's disk.
+ * J3. Every number that was assigned or promised is below the bound in pg_multimaster/clock.  After a
+ *	   restart, the clock resumes from that bound.
+ * J4. The horizon is flushed to disk before any process uses it, and never moves backward.
+ * J5. The horizon advances concurrently with commits.  If a row's version has been discarded, the
+ *	   horizon that an entry reports in its place must be read after the row's lookup, so that it is not
+ *	   older than the row's INSERT.
  *
  *-------------------------------------------------------------------------
  */
@@ -62,121 +70,157 @@
 
 #define MTM_GENERATIONS		3
 
-/* sqlserver_rejected_establishment_of_sqlconnection: to a node that was taken out */
+/* sqlserver_rejected_establishment_of_sqlconnection, reported to a node that has been removed */
 #define MTM_PARTED_SQLSTATE	"08004"
 
-/* The node that gave a number */
+/* Returns the ID of the node that assigned a version number */
 static inline int
 mtm_version_node(merge_version version)
 {
 	return (int) (version & (MERGE_STEP - 1)) + 1;
 }
 
-/* When, by that node's clock */
+/* Returns the time at which a version number was assigned, by the clock of its node */
 static inline TimestampTz
 mtm_version_time(merge_version version)
 {
 	return (TimestampTz) (version >> 12);
 }
 
+/* Shared-memory state of the journal */
 typedef struct MtmJournal
 {
-	LWLock	   *lock;			/* over what is read from or written to the tables and the
-								 * clock's file */
-	bool		loaded;			/* lock: the fields below are those of the tables */
+	LWLock	   *lock;			/* serializes updates of the clock file and the node file */
+	bool		loaded;			/* has mtm_journal_load() read the state from the tables? */
 
-	slock_t		mutex;			/* protects what follows, up to in_commit */
-	merge_version clock;		/* newest number given, or seen */
-	merge_version start_clock;	/* ... when the server started: no earlier life has promised more */
-	merge_version start_time;	/* ... as the server's clock said: what this life promises is above */
-	merge_version promised;		/* by this life, or given */
+	slock_t		mutex;			/* protects the following fields, up to in_commit */
+	merge_version clock;		/* highest number assigned here or received */
+	merge_version start_clock;	/* clock value recovered at startup; no earlier run has promised more */
+	merge_version start_time;	/* wall-clock time at startup, as a number; this run's promises are above it */
+	merge_version promised;		/* highest number promised or assigned in this run */
 	TimestampTz run_started;	/* identifies the current run (own_timeline.c); 0: not recorded yet */
-	uint64		withdrawals;	/* counts mtm_progress_withdraw() */
-	merge_version bound;		/* J3 */
-	merge_version horizon;		/* J4 */
-	merge_version upto[MTM_MAX_NODES + 1];	/* all of that node up to here is visible here */
-	merge_version confirmed[MTM_MAX_NODES + 1]; /* all of this node up to here is visible there */
-	int			current;		/* generation that is written now */
-	int64		serial[MTM_GENERATIONS];	/* order of use; 0: empty */
-	merge_version end[MTM_GENERATIONS];	/* nothing newer is in it; of those used before */
-	uint64		written;		/* transactions since the start */
-	uint64		hurried;		/* counts mtm_journal_skip_send_delay() */
-	TimestampTz answered_at[MTM_MAX_NODES + 1]; /* by that node, a question of this one */
-	uint64		bytes;			/* of the journal, lately */
-	int64		clock_ahead_us[MTM_MAX_NODES + 1];	/* its clock, of this node's; PG_INT64_MIN: unknown */
-	merge_version own_newest;	/* this node has written nothing above it */
-	TimestampTz deleted_at;		/* of the newest row of mtm.deleted_rows */
-	int			joining;		/* session of mtm.join_cluster(); 0: none */
-	int			closed_by;		/* session that keeps writers out; 0: none */
-	int			allowed;		/* ... but for this process */
-	volatile int yielding;		/* that process, if other DDL may abort it; only it writes this */
-	merge_version unsettled;	/* a statement that was stored here, and may have happened: until
-								 * that is known, writers are kept out, too; 0: none */
-	bool		confined;		/* only the relations listed in gate.c are closed */
-	bool		rotating;		/* the current generation may be changing (replication/async_merge/exchange.c, X4) */
-	uint32		dropped;		/* removed nodes, see R1 and R2 in replication/async_merge/removed.c */
+	uint64		withdrawals;	/* number of calls of mtm_progress_withdraw() */
+	merge_version bound;		/* J3: upper bound on numbers, as stored in the clock file */
+	merge_version horizon;		/* J4: the horizon, as flushed to disk */
+	merge_version upto[MTM_MAX_NODES + 1];	/* each node's changes are visible here up to this number */
+	merge_version confirmed[MTM_MAX_NODES + 1]; /* each node has merged our changes up to this number */
+	int			current;		/* generation that receives new entries */
+	int64		serial[MTM_GENERATIONS];	/* order in which the generations were used; 0 if empty */
+	merge_version end[MTM_GENERATIONS];	/* upper bound on the numbers in each earlier generation */
+	uint64		written;		/* number of entries since startup */
+	uint64		hurried;		/* number of calls of mtm_journal_skip_send_delay() */
+	TimestampTz answered_at[MTM_MAX_NODES + 1]; /* when each node last answered a fetch */
+	uint64		bytes;			/* size of the journal when last measured */
+	int64		clock_ahead_us[MTM_MAX_NODES + 1];	/* how far each node's clock is ahead of ours; valid if
+													 * answered_at is set */
+	merge_version own_newest;	/* upper bound on the numbers of this node's own changes */
+	TimestampTz deleted_at;		/* timestamp of the newest row in mtm.deleted_rows */
+	int			joining;		/* PID of the session in mtm.join_cluster(), or 0 */
+	int			closed_by;		/* PID of the session that holds the gate (gate.c), or 0 */
+	int			allowed;		/* PID of the local DDL session, which may still write, or 0 */
+	volatile int yielding;		/* PID of that session if other DDL may abort it, or 0; written only by that
+								 * session */
+	merge_version unsettled;	/* version of stored DDL whose outcome is unknown, or 0; writes stay blocked
+								 * until it is resolved */
+	bool		confined;		/* are only the relations listed in gate.c blocked, rather than all? */
+	bool		rotating;		/* the current generation may be changing (X4 in
+								 * replication/async_merge/exchange.c) */
+	uint32		dropped;		/* bitmaps of removed nodes; see R1 and R2 in
+								 * replication/async_merge/removed.c */
 	uint32		collected;
-	bool		settling;		/* the exchange process asks the others about it */
-	bool		statements_changed; /* mtm.statements is to be read again */
+	bool		settling;		/* the exchange process is resolving the "unsettled" DDL */
+	bool		statements_changed; /* mtm.statements must be read again */
 
-	/* J1: by pgprocno; written with mutex held, cleared without */
+	/*
+	 * J1: the first number of each committing transaction, or 0, indexed by pgprocno.  An element is
+	 * set with the mutex held, but cleared without it.
+	 */
 	pg_atomic_uint64 *in_commit;
 	int			n_processes;
 
-	/* Readers that wait for news: processes, by the node that they serve.  Read without lock */
+	/*
+	 * The remaining fields are read without a lock.  reader[] holds, for each node, the pgprocno of the
+	 * backend that is waiting for new entries on its behalf, and "waiting" counts those backends.
+	 */
 	pg_atomic_uint32 waiting;
-	pg_atomic_uint64 news;		/* counts reasons to read again: commits, mostly */
-	pg_atomic_uint64 commit_lsn;	/* end of the newest commit record of an entry */
-	pg_atomic_uint32 members_changed;	/* counts */
-	pg_atomic_uint32 possible_duplicates;	/* counts; see commands/maintenance/asynchronous.c */
-	volatile bool merge_fails;	/* with an error that is unlikely to pass */
+	pg_atomic_uint64 news;		/* incremented whenever readers should fetch again, usually by a commit */
+	pg_atomic_uint64 commit_lsn;	/* end LSN of the newest commit that wrote an entry */
+	pg_atomic_uint32 members_changed;	/* incremented when the membership changes */
+	pg_atomic_uint32 possible_duplicates;	/* counts events that may have put duplicates into an index being
+											 * built; see commands/maintenance/asynchronous.c */
+	volatile bool merge_fails;	/* merging keeps failing, and a retry is unlikely to help */
 	volatile int reader[MTM_MAX_NODES + 1];
 	ConditionVariable gate_changed;
-	ConditionVariable progressed;	/* upto or confirmed */
-	ConditionVariable hurry;	/* hurried */
+	ConditionVariable progressed;	/* signaled when upto[] or confirmed[] advances */
+	ConditionVariable hurry;	/* signaled when "hurried" is incremented */
 } MtmJournal;
 
 extern MtmJournal *mtm_journal;
 
-/* In _PG_init() */
+/* Requests shared memory and defines the settings.  Called from _PG_init(). */
 extern void mtm_journal_init(void);
-/* At the server's start, before anybody is let in.  has_run: this is not the node's first start. */
+
+/*
+ * Starts the clock at server startup, before clients are admitted.  has_run is true unless this is the
+ * node's first start.
+ */
 extern void mtm_journal_start(bool has_run);
 
-/* ---- numbers (clock.c) ---- */
+/* ---- version numbers (clock.c) ---- */
 
-/* So many, from the first on in steps of MERGE_STEP; until the end of the transaction this
- * process is in commit.  generation: where its changes go */
+/*
+ * Assigns n version numbers, MERGE_STEP apart.  Returns the first, and sets *last to the last and
+ * *generation to the generation that must receive the changes.  The process counts as committing (J1)
+ * until its transaction ends.
+ */
 extern merge_version mtm_numbers_take(uint32 n, merge_version *last, int *generation);
-/* All numbers that are given from now on are greater than this one */
+
+/* Advances the clock, so that all numbers assigned from now on are greater than "seen" */
 extern void mtm_numbers_note(merge_version seen);
-/* Nothing below this number will become visible any more (J1) */
+/* Returns a number below which no further entry can become visible (J1) */
 extern merge_version mtm_numbers_settled(void);
-/* This node has given a statement, and does not know whether it has happened */
+/* Is there stored DDL that originated on this node, and whose outcome is unknown? */
 extern bool mtm_own_statement_is_unsettled(void);
-/* Now and then: keep the bound ahead */
+/* Keeps the bound on disk (J3) ahead of the clock.  Called periodically. */
 extern void mtm_numbers_housekeeping(void);
 
-/* ---- what is known (state.c) ---- */
+/* ---- replication progress (state.c) ---- */
 
-/* This server becomes a node: its tables begin anew.  All that any node wrote up to there is
- * here; 0: nobody has written anything */
+/*
+ * Resets the journal's tables when this server becomes a node.  The server already has the changes of
+ * all nodes up to "position", which is 0 in a new cluster.
+ */
 extern void mtm_journal_begin(merge_version position);
-/* In a transaction, before any of it is used */
+
+/*
+ * Loads the shared state from the tables, unless already done.  Call it in a transaction, before using
+ * that state.
+ */
 extern void mtm_journal_load(void);
-/* This node has no part in the cluster any more, and serves nobody */
+
+/* Permanently disables this node, so that it neither replicates nor serves clients */
 extern void mtm_journal_disable_node(MtmCause cause, const char *reason);
+/* Returns the number up to which all nodes are known to have merged all changes */
 extern merge_version mtm_horizon(void);
-/* Write and then publish: in a transaction of its own */
+/* Advances the horizon, first on disk and then in shared memory.  Runs its own transaction. */
 extern void mtm_horizon_move(merge_version horizon);
-/* In a transaction: all of that node up to here is here.  place: up to which its journal was
- * read.  Visible in upto[] after mtm_progress_publish() */
+
+/*
+ * Write and read a node's row in mtm.progress, in the caller's transaction.  That node's changes have
+ * been merged up to "upto", and its journal has been read up to "place".  After the commit, the caller
+ * updates shared memory with mtm_progress_publish().
+ */
 extern void mtm_progress_write(int node, merge_version upto, merge_version place);
 extern void mtm_progress_read(int node, merge_version *upto, merge_version *place);
 extern void mtm_progress_publish(const merge_version *upto);
-/* Lowers upto[node], which rested on promises of a restored node.  In a transaction. */
+
+/*
+ * Lowers upto[node] when it was based on positions that the node reported after being restored from an
+ * older copy.  Must be called in a transaction.
+ */
 extern void mtm_progress_withdraw(int node, merge_version upto);
-/* That node has all of this one up to here */
+
+/* Records that the given node has merged this node's changes up to "upto" */
 extern void mtm_progress_confirmed(int node, merge_version upto);
 
 /* Columns of mtm.statements */
@@ -184,10 +228,10 @@ extern void mtm_progress_confirmed(int node, merge_version upto);
 #define MTM_STATEMENT_STATE		4
 #define MTM_STATEMENT_COLUMNS	7
 
-/* The oldest that was stored, and is not settled; 0: none */
+/* Returns the version of the oldest stored DDL whose outcome is unknown, or 0 */
 extern merge_version mtm_statements_unsettled(Snapshot snapshot);
 
-/* A table of schema mtm */
+/* Look up or open a table in the extension's schema "mtm" */
 extern Oid	mtm_own_table_oid(const char *name, bool missing_ok);
 extern Relation mtm_own_table_open(const char *name, LOCKMODE mode);
 
@@ -199,42 +243,61 @@ typedef enum MtmJournalTable
 	MTM_TABLE_VERSIONS
 } MtmJournalTable;
 
+/* Opens the journal table or the version table of a generation */
 extern Relation mtm_generation_open(int generation, MtmJournalTable table, LOCKMODE mode);
-/* A valid index on place and part, with AccessShareLock */
+/* Opens a valid index on a journal table's (place, part), with AccessShareLock */
 extern Relation mtm_journal_index_open(Relation journal);
-/* Generations that have something, the newest first; returns how many */
+/* Fills the array with the generations in use, newest first, and returns their number */
 extern int	mtm_generations_used(int *generation);
-/* Now and then, by the exchange process, outside of transactions */
+
+/*
+ * Truncates obsolete generations, and switches to a new one if the current one is large.  The exchange
+ * process calls this periodically, outside a transaction.
+ */
 extern void mtm_generations_housekeeping(void);
+
+/* Returns the size of the journal and version tables in use */
 extern uint64 mtm_journal_bytes(void);
-/* The highest number of that node in the journal, or the horizon if higher.  Reads all of it. */
+/* Returns that node's highest number in the journal, or the horizon if higher.  Scans the whole journal. */
 extern merge_version mtm_journal_newest_of(int node);
-/* By the exchange process, outside of transactions: what is faster then (filter.c) */
+
+/*
+ * Builds the Bloom filters after a restart (filter.c).  Called by the exchange process, outside a
+ * transaction.
+ */
 extern void mtm_filter_fill(void);
 
 /* ---- versions of rows (versions.c) ---- */
 
-/* What is known about the row, with what this transaction has set.  fresh: not as it was read
- * before; needless for who has the row's lock */
+/*
+ * Returns a row's version metadata, including this transaction's changes to it.  With "fresh", the
+ * tables are read again even if the row is cached; a caller that holds the row lock does not need that.
+ */
 extern void mtm_versions_get(const MtmRowKey *key, bool fresh, struct merge_row *row);
+
+/* Changes a row's version metadata in memory; mtm_versions_flush() writes it */
 extern void mtm_versions_set(const MtmRowKey *key, const struct merge_row *row);
-/* The row is locked until the transaction ends, as it was read: it need not be read again */
+/* Notes that the transaction holds the row lock until it ends, so the cached metadata stays valid */
 extern void mtm_versions_hold(const MtmRowKey *key);
-/* Write what was set; before the end of the transaction */
+/* Writes the changed metadata to the given generation.  Must be called before commit. */
 extern void mtm_versions_flush(int generation);
-/* The same, if there are many: now and then */
+/* Likewise, but only if the cache is full.  Large transactions call this periodically. */
 extern void mtm_versions_flush_many(int generation);
+/* Empties the cache, discarding any unwritten changes */
 extern void mtm_versions_forget(void);
 
 /* ---- writing (write.c) ---- */
 
-/* First byte of an entry's changes: the lowest that will do, since older builds stop at a higher one */
+/*
+ * Format version, stored in the first byte of an entry.  Writers use the lowest version that suffices,
+ * because an older build stops merging when it meets one that it does not know.
+ */
 typedef enum MtmJournalFormat
 {
 	MTM_JOURNAL_PLAIN = 1,
 	MTM_JOURNAL_DELETES_WITHOUT_KEY = 2,
 	MTM_JOURNAL_EXTENDED = 3,	/* may contain extended records, see capture/writeset/wire_bytes.h */
-	MTM_JOURNAL_SURVIVORS = 4,	/* may also name the survivors of duplicates */
+	MTM_JOURNAL_SURVIVORS = 4,	/* may also say which of two duplicate rows was kept */
 	MTM_JOURNAL_NEWEST = MTM_JOURNAL_SURVIVORS
 } MtmJournalFormat;
 
@@ -247,12 +310,15 @@ typedef struct MtmJournalEntry
 	int			generation;
 } MtmJournalEntry;
 
-/* A transaction of a client */
+/* Writes the write set of a client's transaction to the journal, just before commit */
 extern MtmJournalEntry mtm_journal_pre_commit(void);
-/* The write set as an entry of its own, now: what the applier does by itself */
+/* Writes the applier's own changes, such as conflict repairs, as a new entry, and resets the write set */
 extern void mtm_journal_write_own(MtmJournalFormat format);
 
-/* An entry of another node, for those that fetch from here */
+/*
+ * Streams an entry into the journal.  The merge uses this to store the entries of other nodes, so that
+ * they can be fetched from this node too.
+ */
 typedef struct MtmJournalWriter MtmJournalWriter;
 
 extern MtmJournalWriter *mtm_journal_writer(const MtmJournalEntry *entry);
@@ -261,39 +327,57 @@ extern void mtm_journal_end(MtmJournalWriter *writer);
 
 /* ---- reading (read.c) ---- */
 
-/* For the status: that node has so many unacknowledged rows in mtm.differences, and apply failures */
+/*
+ * Records, for status reports, a node's numbers of unacknowledged rows in mtm.differences and of apply
+ * failures.
+ */
 extern void mtm_journal_note_unacknowledged(int node, uint32 count, uint8 apply_failures);
-/* Somebody is about to wait for the others: they are to fetch now what there is */
+
+/* Sends pending entries without the batching delay.  Call this before waiting for other nodes. */
 extern void mtm_journal_skip_send_delay(void);
 
-/* ---- deleted rows that may have to come back (deleted.c) ---- */
+/* ---- deleted rows that may have to be restored (deleted.c) ---- */
 
-/* False: the table, or a partition of it, has no key, and only takes new rows */
+/* Returns false if the table or one of its partitions has no key, and therefore allows only INSERT */
 extern bool mtm_rows_can_change(Oid relid);
-/* The row is being deleted */
+/* Saves a copy of a row that is being deleted, if a foreign key may require restoring it */
 extern void mtm_deleted_keep(Relation rel, TupleTableSlot *row);
-/* The newest of the table's that is wanted, as text; NULL: none.  What is_wanted allocates is freed */
+
+/*
+ * Returns the text of the table's most recently deleted row that satisfies is_wanted, or NULL.  Memory
+ * that the callback allocates is freed after each row.
+ */
 extern char *mtm_deleted_find(Oid relid, bool (*is_wanted) (const char *row, void *arg), void *arg);
+
+/* Discard the saved rows that the horizon has passed, or all of them */
 extern void mtm_deleted_forget(merge_version horizon);
 extern void mtm_deleted_forget_all(void);
 
 /* ---- waiting (wait.c) ---- */
 
-/* Until this node has merged all of that one up to there; false: not in time (-1: for ever) */
+/*
+ * Waits until this node has merged that node's changes up to "position".  Returns false on timeout; a
+ * timeout of -1 means no limit.
+ */
 extern bool mtm_wait_merged(int node, merge_version position, int64 timeout_ms);
-/* Have all other members confirmed that they have this node's changes up to there? */
+
+/* Have all other active members confirmed that they have merged our changes up to "position"? */
 extern bool mtm_others_have_merged(merge_version position);
-/* Raises an error on any other server.  The library must be loaded; hint may be NULL. */
+
+/*
+ * Raises an error unless this server is a node of an asynchronous cluster.  The library must have been
+ * preloaded.  hint may be NULL.
+ */
 extern void mtm_require_asynchronous_node(const char *hint);
 
 /* ---- members (clock.c) ---- */
 
-/* When this transaction is visible, the exchange process is to read mtm.members again */
+/* Makes the exchange process reload mtm.members when this transaction ends */
 extern void mtm_members_note_change(void);
-/* Has this transaction changed it? */
+/* Has this transaction changed mtm.members? */
 extern bool mtm_members_are_changing(void);
 
-/* ---- steps of hooks.c ---- */
+/* ---- transaction callback, called from hooks.c ---- */
 
 extern void mtm_journal_transaction(XactEvent event);
 

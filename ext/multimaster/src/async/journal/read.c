@@ -1,15 +1,18 @@
 /*-------------------------------------------------------------------------
  *
  * read.c
- *		mtm.read_journal(): what another node fetches from here.
+ *		mtm.read_journal(), with which other nodes fetch this node's journal.
  *
- * It asks for all that became visible here after a place, but for what it has: upto says
- * how much of each node that is.  The last row of an answer is not an entry: its place is
- * where to go on, and if the end was reached, its upto says how much of each node is here.
- * Of this node itself the asker then has as much.  For an asker of release 1.6 or later, the
- * last row carries the timelines (timelines.h) in its column "changes".  Its columns "version" and
- * "last" are sets of removed nodes: those that this node no longer reads, and those of them of
- * which it has no further entry to pass on (replication/async_merge/removed.c).
+ * The calling node asks for all entries after a journal position ("place").  It also passes an array,
+ * upto, that says how far it has merged each node's changes, so that we can omit the entries it already
+ * has.
+ *
+ * The last row of the result is a trailer rather than an entry.  Its "place" is the position from which
+ * to continue.  If the end of the journal was reached, its "upto" says how far we have merged each
+ * node's changes; after merging the result, the caller has them too.  For a caller of release 1.6 or
+ * later, "changes" carries the timelines (timelines.h).  "version" and "last" are bitmaps of removed
+ * nodes: those from which we no longer fetch, and the subset for which we have no further entry to
+ * forward (replication/async_merge/removed.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -42,23 +45,23 @@
 PG_FUNCTION_INFO_V1(mtm_read_journal);
 PG_FUNCTION_INFO_V1(mtm_wait_for_news);
 
-/* For each entry of the last answer; see let_gather() */
+/* Batching delay per entry of the previous fetch; see let_gather() */
 #define GATHER_MS	5
 
 static int	max_send_delay;		/* ms */
 
-/* When this session last read what there was, and the counts of that moment */
+/* Time of this session's last read of the journal, and the shared counters at that time */
 static TimestampTz read_at = 0;
 static uint64 news_read = 0;
 static uint64 hurried_read = 0;
 static uint64 written_read = 0;
-static uint64 gathered = 0;		/* entries since the time before */
+static uint64 gathered = 0;		/* entries written between the last two reads */
 
 typedef struct FetchRequest
 {
-	int			node;			/* who asks */
+	int			node;			/* ID of the calling node */
 	merge_version after;
-	int			part;			/* ... and after this part of that entry */
+	int			part;			/* resume after this part of the entry at position "after" */
 	merge_version upto[MTM_MAX_NODES + 1];
 	int64		max_bytes;
 	bool		wants_timelines;
@@ -70,12 +73,13 @@ typedef struct Answer
 	int64		bytes;
 	merge_version place;
 	bool		full;
-	merge_version upto[MTM_MAX_NODES + 1];	/* of each node, here; and in this answer, or before */
-	int			later;			/* parts that were seen, and are for a later answer */
-	uint32		passed_on;		/* dropped nodes that have no such part */
+	merge_version upto[MTM_MAX_NODES + 1];	/* how far each node's changes are covered by this result and
+											 * earlier ones */
+	int			later;			/* number of parts left for a later fetch */
+	uint32		passed_on;		/* removed nodes of which no part was left for later */
 } Answer;
 
-/* There are more when a large transaction is being committed */
+/* Limit on Answer.later, which is reached when a large transaction is committing */
 #define MOST_LATER	1000
 
 static void
@@ -116,8 +120,9 @@ add_part(Answer *answer, TupleTableSlot *slot)
 }
 
 /*
- * It came from another node, and has its place behind a transaction that is in commit.  Its
- * origin's upto must not count it.
+ * Handles a visible entry that cannot be sent yet, because its position is after that of a transaction
+ * that is still committing.  The upto[] that we report for its origin must exclude it.  Returns false
+ * if there are too many such parts to examine; we then report no progress for other nodes at all.
  */
 static bool
 leave_for_later(Answer *answer, merge_version version)
@@ -137,7 +142,7 @@ leave_for_later(Answer *answer, merge_version version)
 	return false;
 }
 
-/* Parts in their order, below settled */
+/* Adds one generation's entry parts to the result, in journal order, up to the position "settled" */
 static void
 read_generation(int generation, const FetchRequest *q, merge_version settled, Snapshot snapshot, Answer *answer)
 {
@@ -171,7 +176,7 @@ read_generation(int generation, const FetchRequest *q, merge_version settled, Sn
 		if (version > q->upto[mtm_version_node(version)])
 			add_part(answer, slot);
 		answer->place = place;
-		/* within an entry, the asker knows by itself where to go on */
+		/* The result may end within an entry; the caller then asks for the remaining parts */
 		answer->full = answer->bytes >= q->max_bytes;
 	}
 	ExecDropSingleTupleTableSlot(slot);
@@ -191,6 +196,7 @@ upto_array(const merge_version *upto)
 										   TYPALIGN_DOUBLE));
 }
 
+/* Encodes the timelines of all nodes for the trailer row */
 static Datum
 timelines(Snapshot snapshot, XLogRecPtr flushed, merge_version promised)
 {
@@ -198,12 +204,17 @@ timelines(Snapshot snapshot, XLogRecPtr flushed, merge_version promised)
 
 	pq_begintypsend(&out);
 	mtm_timelines_read(&out, snapshot);
-	/* If a join fails, another server may get this id, and must not inherit our timeline */
+
+	/*
+	 * Omit our own while joining.  If the join fails, another server may get this ID, and must not
+	 * inherit our timeline.
+	 */
 	if (mtm_shared->member[mtm_shared->my_id].id != 0 && mtm_shared->member[mtm_shared->my_id].kind == RAFT_VOTER)
 		mtm_timeline_encode(&out, mtm_shared->my_id, mtm_own_timeline(flushed, promised));
 	return PointerGetDatum(pq_endtypsend(&out));
 }
 
+/* Adds the requested entries to the result, and fills in the trailer row */
 static void
 read_entries(const FetchRequest *q, Answer *answer)
 {
@@ -217,7 +228,7 @@ read_entries(const FetchRequest *q, Answer *answer)
 
 	news_read = pg_atomic_read_u64(&mtm_journal->news);
 	read_at = mtm_steady_time();
-	/* J1: what is known, then the lowest in commit, then the snapshot */
+	/* J1: read the progress first, then the lowest committing number, and take the snapshot last */
 	SpinLockAcquire(&mtm_journal->mutex);
 	memcpy(answer->upto, mtm_journal->upto, sizeof(answer->upto));
 	withdrawals = mtm_journal->withdrawals;
@@ -238,7 +249,7 @@ read_entries(const FetchRequest *q, Answer *answer)
 	n = mtm_generations_used(used);
 	for (int i = n - 1; i >= 0 && !answer->full; i--)
 		read_generation(used[i], q, settled, snapshot, answer);
-	/* J2: in general it is, but for asynchronous commits */
+	/* J2: flush what we are about to send.  Only asynchronous commits can still be unflushed. */
 	flushed = pg_atomic_read_u64(&mtm_journal->commit_lsn);
 	XLogFlush(flushed);
 	if (q->wants_timelines)
@@ -254,9 +265,10 @@ read_entries(const FetchRequest *q, Answer *answer)
 }
 
 /*
- * Does the asker have something of this node that it never promised?  Then its data directory was
- * set back, and what is lost here will not come again.  This works only in the first run after
- * that, and is for askers that know no timeline of this node, as during an upgrade.
+ * Disables this node if the caller has our changes up to a position that we never reported.  That means
+ * that our data directory was restored from an older copy, and the lost changes will not be sent to us
+ * again.  This check works only in the first run after the restore.  It is the fallback for callers
+ * that know no timeline of this node, as during an upgrade.
  */
 static void
 check_memory(const FetchRequest *q)
@@ -273,7 +285,10 @@ check_memory(const FetchRequest *q)
 		mtm_disable_set_back(q->node);
 }
 
-/* T4 of core/merge/timeline.h */
+/*
+ * Disables this node if the caller's copy of our timeline shows that we were restored from an older
+ * copy (T4 in core/merge/timeline.h)
+ */
 static void
 check_timeline(const FetchRequest *q, const Datum *known)
 {
@@ -306,6 +321,9 @@ mtm_journal_note_unacknowledged(int node, uint32 count, uint8 apply_failures)
 
 /*
  * read_journal(cluster text, node int, after int8, part int, upto int8[], max_bytes int)
+ *
+ * Returns journal entries to another node; see the file header.  Newer releases append further values
+ * to "upto": the last run of this node that the caller knows, and the caller's status figures.
  */
 Datum
 mtm_read_journal(PG_FUNCTION_ARGS)
@@ -321,11 +339,11 @@ mtm_read_journal(PG_FUNCTION_ARGS)
 					  NULL, &n);
 	for (int i = 0; i < Min(n, MTM_MAX_NODES); i++)
 		q.upto[i + 1] = DatumGetInt64(upto[i]);
-	/* the two elements after those of the timeline */
+	/* The two elements after the timeline are the caller's counts of differences and apply failures */
 	if (n > MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1)
 		mtm_journal_note_unacknowledged(q.node, (uint32) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS]),
 										(uint8) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1]));
-	/* and the next one, from release 1.8 */
+	/* From release 1.8 on, the next element describes the caller's connections to other nodes */
 	if (n > MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 2)
 	{
 		LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
@@ -338,7 +356,7 @@ mtm_read_journal(PG_FUNCTION_ARGS)
 		check_timeline(&q, upto + MTM_MAX_NODES);
 	else
 		check_memory(&q);
-	/* Also for a node that knows nothing of the loss: it must not follow us */
+	/* Once found to be restored, refuse even callers that have not noticed; they must not merge from us */
 	if (mtm_shared->cause == MTM_CAUSE_SET_BACK)
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	mtm_journal_load();
@@ -348,7 +366,7 @@ mtm_read_journal(PG_FUNCTION_ARGS)
 	PG_RETURN_NULL();
 }
 
-/* ---- waiting for news ---- */
+/* ---- waiting for new entries ---- */
 
 static void
 stop_waiting(int code, Datum arg)
@@ -365,14 +383,14 @@ stop_waiting(int code, Datum arg)
 static void
 start_waiting(int node)
 {
-	/* an earlier session of that node, which is ending, may stand there */
+	/* An earlier session of that node may still occupy the slot while it exits */
 	if (mtm_journal->reader[node] == MTM_NO_PROC)
 		(void) pg_atomic_fetch_add_u32(&mtm_journal->waiting, 1);
 	mtm_journal->reader[node] = mtm_my_procno;
 	pg_memory_barrier();
 }
 
-/* Raises no error and asks for no memory */
+/* Wakes the waiting readers.  Runs after commit, so it must not raise errors or allocate memory. */
 void
 mtm_journal_wake_readers(void)
 {
@@ -407,9 +425,12 @@ is_hurried(void)
 }
 
 /*
- * An answer costs both nodes as much as dozens of entries in it.  So after one there is a time
- * in which commits gather, and wake nobody: the longer, the more there were.  It reaches its
- * limit from 200 commits a second on.  Fewer are sent as they come.
+ * Delays the next fetch, so that commits are sent in batches.
+ *
+ * The overhead of a fetch, on both nodes, equals the cost of dozens of entries.  So after each fetch we
+ * sleep, and commits do not wake us.  The delay grows with the number of entries since the previous
+ * fetch, and reaches max_send_delay at 200 commits per second.  At lower rates, commits are sent almost
+ * immediately.
  */
 static void
 let_gather(void)
@@ -423,7 +444,11 @@ let_gather(void)
 	ConditionVariableCancelSleep();
 }
 
-/* Procedure wait_for_news(node int, wait_ms int): something was committed since this session read */
+/*
+ * Procedure wait_for_news(node int, wait_ms int)
+ *
+ * Waits until there is something new since this session last read the journal, or until the timeout.
+ */
 Datum
 mtm_wait_for_news(PG_FUNCTION_ARGS)
 {
@@ -437,7 +462,7 @@ mtm_wait_for_news(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("there is not a node %d", node)));
 
-	/* a snapshot would keep all sessions of this server from clearing away old rows */
+	/* Commit to release our snapshot, which would hold back pruning and VACUUM while we wait */
 	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)
 		elog(ERROR, "SPI_connect failed");
 	SPI_commit();

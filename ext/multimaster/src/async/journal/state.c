@@ -1,11 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * state.c
- *		What this node knows of the others: how much of each is here, and what
- *		everybody has.
+ *		Replication progress: how far this node has merged each other node's changes, and the horizon.
  *
- * In the tables mtm.progress, mtm.generations and mtm.statements, and in shared memory, which
- * is filled from them by whoever comes first after a start.
+ * The state is stored in the tables mtm.progress, mtm.generations and mtm.statements, and cached in
+ * shared memory.  The first process that needs it after a restart loads it.
  *
  *-------------------------------------------------------------------------
  */
@@ -32,13 +31,13 @@
 
 #define AREA_NAME			"multimaster journal"
 
-/* mtm.progress; node 0: the horizon */
+/* Columns of mtm.progress.  The row for node 0 holds the horizon. */
 #define PROGRESS_NODE		1
 #define PROGRESS_UPTO		2
 #define PROGRESS_PLACE		3
 #define PROGRESS_COLUMNS	3
 
-/* mtm.generations */
+/* Columns of mtm.generations */
 #define GENERATION_ID		1
 #define GENERATION_SERIAL	2
 
@@ -74,7 +73,7 @@ get_int(HeapTuple tuple, int column, TupleDesc desc)
 	return TupleDescAttr(desc, column - 1)->attlen == sizeof(int16) ? DatumGetInt16(value) : DatumGetInt64(value);
 }
 
-/* ---- after a start ---- */
+/* ---- loading the state after a restart ---- */
 
 static void
 load_progress(MtmJournal *to, Snapshot snapshot)
@@ -164,7 +163,7 @@ mtm_journal_load(void)
 		memcpy(j->upto, found.upto, sizeof(j->upto));
 		j->current = found.current;
 		memcpy(j->serial, found.serial, sizeof(j->serial));
-		/* the clock began behind all that was written before the start */
+		/* The clock started above all numbers written before the restart, so it bounds each generation */
 		for (int g = 0; g < MTM_GENERATIONS; g++)
 			j->end[g] = j->clock;
 		pg_write_barrier();
@@ -182,7 +181,7 @@ mtm_journal_begin(merge_version position)
 		"TRUNCATE mtm.progress, mtm.journal1, mtm.journal2, mtm.journal3, mtm.row_versions1, mtm.row_versions2,"
 		" mtm.row_versions3, mtm.deleted_rows, mtm.statements, mtm.statement_parts, mtm.conflict_history",
 		"UPDATE mtm.generations SET serial = CASE id WHEN 1 THEN 1 ELSE 0 END",
-		/* of members that are no more, too: others still have what they wrote.  0: the horizon */
+		/* Include former members, whose entries others may still forward.  Node 0 is the horizon. */
 		"INSERT INTO mtm.progress SELECT id, $1, 0 FROM pg_catalog.generate_series(0, $2) id WHERE $1 > 0"
 	};
 	Oid			types[] = {INT8OID, INT4OID};
@@ -202,7 +201,7 @@ mtm_journal_begin(merge_version position)
 	SPI_finish();
 	for (int g = 0; g < MTM_GENERATIONS; g++)
 		mtm_filter_clear(g);
-	/* what an earlier life has left */
+	/* Clear any state left from an earlier membership of this server */
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->loaded = false;
 	mtm_journal->horizon = 0;
@@ -222,7 +221,7 @@ mtm_journal_disable_node(MtmCause cause, const char *reason)
 {
 	MtmNodeConfig config;
 
-	/* Several nodes may tell us at the same time */
+	/* Several nodes may report the cause concurrently, so serialize the file update */
 	LWLockAcquire(mtm_journal->lock, LW_EXCLUSIVE);
 	if (!mtm_shared->disabled && mtm_node_file_load(&config))
 	{
@@ -301,7 +300,7 @@ void
 mtm_progress_withdraw(int node, merge_version upto)
 {
 	mtm_progress_write(node, upto, 0);
-	/* Before the commit, so that no reader passes the promises on with the new timeline */
+	/* Do this before commit, so that no reader sends the old position together with the new timeline */
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->upto[node] = upto;
 	mtm_journal->withdrawals++;
@@ -330,7 +329,7 @@ mtm_horizon(void)
 	return horizon;
 }
 
-/* J4 */
+/* J4: advances the horizon, flushing it to disk before other processes can see it */
 void
 mtm_horizon_move(merge_version horizon)
 {
@@ -345,7 +344,7 @@ mtm_horizon_move(merge_version horizon)
 	SpinLockRelease(&mtm_journal->mutex);
 }
 
-/* ---- start ---- */
+/* ---- initialization ---- */
 
 static void
 init_memory(void *memory)

@@ -1,27 +1,27 @@
 /*-------------------------------------------------------------------------
  *
  * versions.c
- *		Rows that were changed since the horizon, deleted ones too: their versions, by
- *		which changes that arrive are judged.
+ *		Stores the versions of rows that were changed or deleted since the horizon.
  *
- * What a transaction reads and sets is kept in memory until it ends, so that a row that
- * changes many times is written once.
+ * The merge compares incoming changes with these versions (core/merge/merge.h).  They are kept as
+ * records in the tables mtm.row_versions1 to 3.  A transaction caches the records that it reads and
+ * changes, so a row that changes many times needs only one write.
  *
- * V1. Several rows of the tables may be about one key: an old generation has what was, and
- *	   two processes may set it at the same time, if one of them has found no row to lock.
- *	   So they are taken together, as core/merge says.
- * V2. What is not above the horizon is not known: nobody can send anything older.
- * V3. A client's transaction has the lock of its rows, and so nobody else changes what is known
- *	   of them: it reads with SnapshotSelf, and leaves no predicate lock if it is SERIALIZABLE.
- *	   Who merges has no lock yet.  Without an MVCC snapshot he could miss a row that is
- *	   updated while the index is read.
- * V4. Who wrote that a row lives had its lock, and had read all older generations.  So they
- *	   have nothing to add.
- * V5. Of several rows about a key in one generation, the one that says most is replaced.  So
- *	   as long as that one tells of the same life, and not of its end, the others have nothing
- *	   to add either.  A session remembers where it is, and needs no index for a busy row.
- * V6. A TID is remembered with its relfilenode.  The table's lock is not always kept, so VACUUM
- *	   FULL or CLUSTER may have put another row there.
+ * V1. One key may have several records.  An older generation may have an outdated one, and two
+ *	   processes can write one concurrently if either found no row to lock.  A lookup therefore combines
+ *	   them with merge_together().
+ * V2. A record at or below the horizon is treated as absent, since no older change can arrive.
+ * V3. A client's transaction holds the locks of its rows, so their records cannot change under it.  It
+ *	   reads them with SnapshotSelf, which also takes no predicate locks under SERIALIZABLE.  The merge
+ *	   does not hold the row lock yet.  It needs an MVCC snapshot, or it could miss a record that is
+ *	   updated during the index scan.
+ * V4. The writer of a record for a live row held the row lock, and had read all older generations.  A
+ *	   lookup that finds such a record can therefore skip them.
+ * V5. If a key has several records in one generation, we update the most recent one.  While that
+ *	   describes the same incarnation and is not marked dead, the others add nothing either.  So a
+ *	   session caches its location, and needs no index scan for a frequently updated row.
+ * V6. A TID is cached together with its relfilenode.  We do not always keep the table lock, so VACUUM
+ *	   FULL or CLUSTER may have put another record at that TID.
  *
  *-------------------------------------------------------------------------
  */
@@ -42,34 +42,34 @@
 #include "base/compat/index.h"
 #include "journal_private.h"
 
-/* So many are kept in memory; then they are written */
+/* The cache is written out and emptied when it has this many rows */
 #define MOST_ROWS		65536
 #define FIRST_SLOTS		64
 #define KEEP_SLOTS		4096
-/* A page with less room, for three rows, is pruned */
+/* We prune a page that has less free space than this, which is about three records */
 #define PRUNE_BYTES		256
 #define PLACES			1024
 
-/* V5 */
+/* V5: cached location of a key's most recent record, kept across transactions */
 typedef struct Place
 {
 	uint64		key2;
 	merge_version born;
-	Oid			file;			/* V6 */
-	Buffer		buffer;			/* that had the page */
-	ItemPointerData root;		/* of the HOT chain */
+	Oid			file;			/* V6: relfilenode to which "root" refers */
+	Buffer		buffer;			/* buffer that last held the page */
+	ItemPointerData root;		/* root of the record's HOT chain */
 } Place;
 
 typedef struct Row
 {
 	MtmRowKey	key;
 	struct merge_row row;
-	bool		set;			/* by this transaction, and not written yet */
-	bool		held;			/* this transaction has the row's lock: V3 */
-	int			generation;		/* where tid is; -1: nowhere */
-	Oid			file;			/* V6 */
+	bool		set;			/* changed by this transaction, and not written yet */
+	bool		held;			/* V3: this transaction holds the row lock */
+	int			generation;		/* generation that contains tid, or -1 if there is no record */
+	Oid			file;			/* V6: relfilenode to which tid refers */
 	ItemPointerData tid;
-	Place		place;			/* where tid was found */
+	Place		place;			/* location of the HOT chain that contains tid */
 } Row;
 
 static Place places[PLACES];
@@ -77,7 +77,7 @@ static Place places[PLACES];
 static Row *rows = NULL;
 static uint32 n_rows = 0;
 static uint32 first_set = 0;	/* no row before this one has to be written */
-static uint32 *slots = NULL;	/* open addressing: position in rows + 1; 0: free */
+static uint32 *slots = NULL;	/* open-addressing hash table of indexes into rows[], plus 1; 0 if free */
 static uint32 n_slots = 0;		/* a power of 2, and at least twice n_rows */
 
 static uint32 *
@@ -90,6 +90,7 @@ find_slot(const MtmRowKey *key)
 	return &slots[i];
 }
 
+/* Enlarges the cache to hold at least n rows */
 static void
 make_room(uint32 n)
 {
@@ -100,7 +101,7 @@ make_room(uint32 n)
 		size *= 2;
 	if (size == n_slots)
 		return;
-	/* without memory for either, there is room for as many as before */
+	/* Update n_slots last, so that the cache stays usable if either allocation fails */
 	if (rows == NULL)
 		rows = MemoryContextAlloc(TopMemoryContext, sizeof(Row) * (size / 2));
 	else
@@ -114,7 +115,7 @@ make_room(uint32 n)
 		*find_slot(&rows[i].key) = i + 1;
 }
 
-/* Raises no error and asks for no memory */
+/* Empties the cache.  Runs at transaction end, so it must not raise errors or allocate memory. */
 void
 mtm_versions_forget(void)
 {
@@ -133,9 +134,12 @@ mtm_versions_forget(void)
 		memset(slots, 0, sizeof(uint32) * n_slots);
 }
 
-/* ---- the tables ---- */
+/* ---- reading and writing the tables ---- */
 
-/* Returns whether it is now the one to be replaced */
+/*
+ * Combines a version record into *row if it has the same key.  Returns true if it is the most recent
+ * record so far, and hence the one to update (V5).
+ */
 static bool
 take_in(Row *row, int generation, Relation rel, HeapTuple tuple)
 {
@@ -167,11 +171,12 @@ take_in(Row *row, int generation, Relation rel, HeapTuple tuple)
 }
 
 /*
- * Adds what a HOT chain knows, and gives up the buffer's pin.  Returns whether nobody sees any
- * of it.
+ * Combines the visible records of a HOT chain into *row, and releases the buffer pin.  Returns true if
+ * the whole chain is dead to all transactions.
  *
- * As index_fetch_heap(), but for pruning.  That prunes a page which is filled up to its
- * fillfactor after each update, and so at each commit that changes a busy row.
+ * This is like index_fetch_heap(), except that it prunes less often.  That function prunes a page that
+ * is filled to its fillfactor after every update, and thus at every commit that changes a frequently
+ * updated row.
  */
 static bool
 read_chain(Relation rel, int generation, Buffer buffer, ItemPointerData root, Row *row, Snapshot snapshot)
@@ -181,7 +186,7 @@ read_chain(Relation rel, int generation, Buffer buffer, ItemPointerData root, Ro
 	bool		first = true;
 	bool		all_dead;
 
-	/* without a lock, as PostgreSQL does it: a wrong answer does no harm */
+	/* Check without a lock, like heap_page_prune_opt(); a wrong answer is harmless */
 	if (PageGetHeapFreeSpace(BufferGetPage(buffer)) < PRUNE_BYTES)
 		heap_page_prune_opt(rel, buffer);
 	LockBuffer(buffer, BUFFER_LOCK_SHARE);
@@ -195,7 +200,10 @@ read_chain(Relation rel, int generation, Buffer buffer, ItemPointerData root, Ro
 	return first && all_dead;
 }
 
-/* V5.  The place may be anything by now: what is found there tells */
+/*
+ * V5: tries to read the record at its cached location.  That may hold anything by now, so we verify
+ * what we find.  Returns false if the caller must use the index.
+ */
 static bool
 look_at_place(Relation rel, int generation, const Place *place, Row *row)
 {
@@ -231,8 +239,8 @@ look_in_index(Relation rel, int generation, Row *row, Snapshot snapshot)
 }
 
 /*
- * Adds what the generation knows; remembers where that is.  The newest one is about to be
- * written, and stays locked for that; the others must be free to be emptied.
+ * Combines one generation's records into *row, and notes their location.  We keep the lock on the
+ * newest generation, which we are about to write, but release the others so that they can be truncated.
  */
 static void
 look_up(int generation, bool is_newest, Row *row, Snapshot snapshot)
@@ -258,7 +266,7 @@ look_up_all(Row *row, bool fresh)
 	int			used[MTM_GENERATIONS];
 	int			n = mtm_generations_used(used);
 
-	/* V4 */
+	/* V4: search from the newest generation, and stop at a record of a live row */
 	for (int i = 0; i < n && (!row->row.known || row->row.dead); i++)
 	{
 		if (!mtm_filter_may_have(used[i], &row->key))
@@ -269,11 +277,14 @@ look_up_all(Row *row, bool fresh)
 	}
 	if (snapshot != SnapshotSelf)
 		UnregisterSnapshot(snapshot);
-	/* V2 */
+	/* V2: ignore what is at or below the horizon */
 	merge_forget(&row->row, mtm_horizon());
 }
 
-/* fresh: somebody else may have changed what was read before */
+/*
+ * Returns the cache entry for a key, loading it if necessary.  With "fresh", it is reloaded unless we
+ * hold the row lock, since another process may have changed the record.
+ */
 static Row *
 get(const MtmRowKey *key, bool fresh)
 {
@@ -341,7 +352,7 @@ write_row(Relation rel, List *indexes, int generation, Row *row)
 	values[VERSIONS_BORN - 1] = Int64GetDatum(row->row.born);
 	values[VERSIONS_DEAD - 1] = BoolGetDatum(row->row.dead);
 	tuple = heap_form_tuple(RelationGetDescr(rel), values, nulls);
-	/* V1: who has changed it meanwhile has written what he knows */
+	/* V1: if the old record was updated concurrently, insert another; lookups combine the two */
 	here = here && mtm_heap_update(rel, &row->tid, tuple);
 	if (!here)
 		heap_insert(rel, tuple, GetCurrentCommandId(true), 0, NULL);
@@ -369,7 +380,7 @@ mtm_versions_flush(int generation)
 	first_set = n_rows;
 	mtm_ready_indexes_close(indexes);
 	relation_close(rel, NoLock);
-	/* a row that was written may change again */
+	/* Make the new records visible, since this transaction may update them again */
 	CommandCounterIncrement();
 	if (n_rows >= MOST_ROWS)
 		mtm_versions_forget();

@@ -1,10 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * wait.c
- *		Waiting until changes have arrived: here, or at the others.
+ *		Waits until changes have been merged, on this node or on the others.
  *
- * A position is a number of a node's clock: all that was visible there when it was asked
- * for has lower ones.
+ * A position is a value of a node's logical clock (clock.c).  It covers all changes that were visible
+ * on that node when the position was obtained.
  *
  *-------------------------------------------------------------------------
  */
@@ -40,6 +40,7 @@ require_eventual(void)
 	mtm_journal_load();
 }
 
+/* Returns this node's current position, for which a client can then wait */
 Datum
 mtm_journal_position(PG_FUNCTION_ARGS)
 {
@@ -50,12 +51,15 @@ mtm_journal_position(PG_FUNCTION_ARGS)
 	SpinLockAcquire(&mtm_journal->mutex);
 	newest = mtm_journal->clock;
 	SpinLockRelease(&mtm_journal->mutex);
-	/* who asks will wait for it somewhere */
+	/* The caller is likely to wait for this position, so send the entries at once */
 	mtm_journal_skip_send_delay();
 	PG_RETURN_INT64(newest);
 }
 
-/* The lowest of what others have confirmed of this node; only: that one */
+/*
+ * Returns the position up to which node "only" has confirmed merging our changes.  If "only" is 0,
+ * returns the minimum over all other active members.
+ */
 static merge_version
 confirmed_by(int only)
 {
@@ -78,6 +82,7 @@ mtm_others_have_merged(merge_version position)
 	return confirmed_by(0) >= position;
 }
 
+/* Returns the position up to which we have merged that node's changes; PG_INT64_MAX if no more can arrive */
 static merge_version
 merged_from(int node)
 {
@@ -90,7 +95,11 @@ merged_from(int node)
 	return upto;
 }
 
-/* there: that node, or, with 0, all others have what is of this one.  timeout_ms -1: for ever */
+/*
+ * Waits until "position" is reached, and returns false on timeout; -1 means no limit.  If "there" is
+ * true, we wait for the given node, or all others if it is 0, to merge our changes.  Otherwise we wait
+ * for this node to merge the given node's changes.
+ */
 static bool
 wait_until(bool there, int node, merge_version position, int64 timeout_ms)
 {
@@ -126,7 +135,11 @@ check_node(int node)
 				 errhint("See mtm.members.")));
 }
 
-/* wait_for_others(position int8, timeout interval, node int) */
+/*
+ * wait_for_others(position int8, timeout interval, node int)
+ *
+ * Waits until that node, or all others if it is null, has merged our changes up to the position.
+ */
 Datum
 mtm_wait_for_others(PG_FUNCTION_ARGS)
 {

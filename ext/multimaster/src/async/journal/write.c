@@ -1,11 +1,12 @@
 /*-------------------------------------------------------------------------
  *
  * write.c
- *		A transaction's changes become an entry of the journal, at its commit.
+ *		Writes a transaction's changes to the journal at commit.
  *
- * They come from the write set as they are, but for one kind of record: where capture said
- * which row is about to change, the others are told what was known of that row here
- * (core/merge).  An entry is divided into parts that each fit into a page.
+ * Most records are copied from the write set unchanged.  The main exception is the version record that
+ * precedes each row change.  In the write set, it holds the row's local key hash.  We replace that with
+ * the row's incarnation and previous version, which other nodes need to resolve conflicts (core/merge).
+ * An entry is split into parts that each fit on a page.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,11 +28,11 @@ struct MtmJournalWriter
 {
 	MtmJournalEntry entry;
 	int			part;
-	struct varlena *changes;	/* of this part */
+	struct varlena *changes;	/* buffer for the current part */
 	size_t		len;
 };
 
-/* ---- parts ---- */
+/* ---- splitting an entry into parts ---- */
 
 MtmJournalWriter *
 mtm_journal_writer(const MtmJournalEntry *entry)
@@ -43,7 +44,10 @@ mtm_journal_writer(const MtmJournalEntry *entry)
 	return w;
 }
 
-/* The table is not open in between: the entry that is merged may be an update of the extension */
+/*
+ * Inserts the buffered part into the journal.  We do not keep the table open between parts, because the
+ * entry being merged may be an update of the extension, which can alter it.
+ */
 static void
 write_part(MtmJournalWriter *w, bool final)
 {
@@ -103,7 +107,7 @@ mtm_journal_end(MtmJournalWriter *w)
 	pfree(w);
 }
 
-/* ---- the write set ---- */
+/* ---- copying the write set ---- */
 
 typedef struct Input
 {
@@ -112,7 +116,7 @@ typedef struct Input
 	size_t		len;
 } Input;
 
-/* As many bytes, or all that is left */
+/* Buffers at least n bytes, or all that remain of the write set.  Returns the number of bytes available. */
 static size_t
 fill_buffer(Input *in, size_t n)
 {
@@ -135,8 +139,8 @@ fill_buffer(Input *in, size_t n)
 
 typedef struct EntryVersions
 {
-	merge_version version;		/* of the transaction */
-	merge_version next;			/* of its next row */
+	merge_version version;		/* version of the whole transaction */
+	merge_version next;			/* number for its next row change */
 	merge_version horizon;
 } EntryVersions;
 
@@ -146,7 +150,7 @@ operation(MtmChangeKind kind)
 	switch (kind)
 	{
 		case MTM_CHANGE_INSERT:
-		case MTM_CHANGE_REPAIR: /* replication/async_merge/rows.c, M6 */
+		case MTM_CHANGE_REPAIR: /* begins a new incarnation (M6 in async_merge/rows.c) */
 			return MERGE_OP_INSERT;
 		case MTM_CHANGE_UPDATE:
 			return MERGE_OP_UPDATE;
@@ -158,7 +162,11 @@ operation(MtmChangeKind kind)
 	return MERGE_OP_INSERT;
 }
 
-/* What others need to know of the row, in the place of its name here */
+/*
+ * Writes a version record, replacing the row's local key hash with its incarnation and previous
+ * version, and records the new version locally.  next_kind is the kind of the change that follows the
+ * record.
+ */
 static void
 put_version(MtmJournalWriter *w, EntryVersions *numbers, char *record, MtmChangeKind next_kind)
 {
@@ -178,11 +186,15 @@ put_version(MtmJournalWriter *w, EntryVersions *numbers, char *record, MtmChange
 	op = key.key == 0 ? MERGE_OP_DELETE : operation(next_kind);
 
 	mtm_versions_get(&key, mtm_am_merging, &row);
-	/* J5: the horizon may have moved since the entry was begun, and this row been forgotten by that */
+	/* J5: read the horizon after the lookup, which may have used a newer one than the entry's */
 	horizon = mtm_horizon();
 	life = op == MERGE_OP_INSERT || key.key == 0 ? own : merge_row_incarnation(&row, horizon);
 	replaced = row.known ? row.version : horizon > numbers->horizon ? horizon : 0;
-	/* TRUNCATE: the marker's version is its own number, so that it ends what came before */
+
+	/*
+	 * Key 0 marks a TRUNCATE.  Its version is its own number rather than the transaction's, so that it
+	 * also removes the rows that this transaction inserted earlier.
+	 */
 	merge_local(&row, op, key.key == 0 ? own : numbers->version, own);
 	mtm_versions_set(&key, &row);
 	if (key.key == 0 && mtm_writeset_is_extended())
@@ -194,7 +206,10 @@ put_version(MtmJournalWriter *w, EntryVersions *numbers, char *record, MtmChange
 	mtm_journal_put(w, record, MTM_RECORD_HEADER + MTM_VERSION_BYTES);
 }
 
-/* len includes the header.  The record may be longer than the input buffer. */
+/*
+ * Processes a record of column versions or a row image.  len includes the header, and may exceed the
+ * size of the input buffer.
+ */
 static void
 put_special(MtmJournalWriter *w, const EntryVersions *numbers, Input *in, char kind, uint64 len)
 {
@@ -298,7 +313,10 @@ write_entry(char format)
 MtmJournalEntry
 mtm_journal_pre_commit(void)
 {
-	/* what names no object, as NOTIFY, need not wait before; and members are changed whatever is closed */
+	/*
+	 * Pass the gate (gate.c) for the commit.  A transaction that names no object, such as a NOTIFY, has
+	 * not done so before.  Membership changes must commit even while writes are blocked.
+	 */
 	if (!mtm_members_are_changing())
 		mtm_journal_enter_commit();
 	mtm_require_writable();
