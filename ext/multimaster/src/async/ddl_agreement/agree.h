@@ -1,29 +1,33 @@
 /*-------------------------------------------------------------------------
  *
  * agree.h
- *		All nodes of an asynchronous cluster agree on a statement that changes
- *		definitions.
+ *		Commits a DDL transaction on all nodes of an asynchronous cluster, or on none.
  *
- * Rows of an old definition must not arrive where there is a new one.  So the statement
- * needs all nodes.  The session in which it was given
+ * Rows written under an old table definition must not reach a node that has the new one, so DDL needs
+ * all nodes.  The session that runs the DDL coordinates them, over a connection to each.  It
  *
- *	 1. locks the affected tables and closes them to writers, by sessions to each node;
- *	 2. waits until each has merged all that the others wrote;
- *	 3. runs it;
- *	 4. at COMMIT holds the commits to the tables that are connected to those, or to all, and repeats step 2;
- *	 5. has each node try and store it: its own one first;
- *	 6. commits.  The others find the entry in its journal, as any other, and open.
+ *	 1. locks the affected tables and blocks writes to them on every node;
+ *	 2. waits until each node has merged all changes of the others;
+ *	 3. executes the DDL;
+ *	 4. at COMMIT, delays commits to the related tables, or to all tables, and repeats step 2;
+ *	 5. has the other nodes test the DDL, and then has every node store it, its own node first;
+ *	 6. commits.  The other nodes merge the entry from the origin's journal, and unblock writes.
  *
- * It has happened when all have stored it.  What becomes of it when somebody dies on the way
- * is said, and tried, in tests/sim/sim_agree.c: replication/async_merge/ddl_outcome.c does it.
+ * The DDL takes effect once all nodes have stored it.  If a node or the session fails before that is
+ * known, replication/async_merge/ddl_outcome.c resolves the outcome, by the rules that
+ * tests/sim/sim_agree.c states and tests.
  *
- *	 session.c		the session in which the statement was given
- *	 member.c		what it asks the nodes to do
- *	 related.c		the tables that must be closed together
- *	 members.c		who belongs to the cluster
+ *	 session.c		the coordinating session
+ *	 member.c		the functions that it calls on each node
+ *	 related.c		finds the tables that must be blocked together
+ *	 members.c		cluster membership
  *
- * A node is closed for as long as the session that closed it lives, or, once it has stored a
- * statement, until it knows what became of that: the table mtm.statements.
+ * Writes on a node stay blocked while the connection that blocked them lasts.  Once the node has stored
+ * the DDL in mtm.statements, they also stay blocked until it knows the outcome.
+ *
+ * In identifiers, a "statement" is a whole DDL transaction, to "close" a table is to block writes to
+ * it, and to "hold" it is to block only commits.  The "gate" is the per-node barrier that does both
+ * (async/journal/gate.c).  A "confined" transaction blocks only some tables.
  *
  *-------------------------------------------------------------------------
  */
@@ -32,71 +36,108 @@
 
 #include "async/journal/journal.h"
 
-/* In _PG_init().  The function aborts the transaction of a process that is deadlocked with DDL. */
+/* Called from _PG_init().  The callback aborts the transaction of a process that is deadlocked with DDL. */
 extern void mtm_agree_init(void (*abort_transaction) (int pid));
-/* Has the extension been updated to 1.6?  Until then, every statement closes all tables. */
+/* Has the extension been updated to 1.6?  Until then, all DDL blocks writes to all tables. */
 extern bool mtm_agree_is_current(void);
-/* Before a statement that changes definitions takes its first lock; returns when all tables of
- * all nodes are closed, or errors out.  Does nothing in a synchronous cluster. */
+
+/*
+ * Blocks writes to all tables on all nodes and waits until the nodes have caught up, or raises an
+ * error.  Call it before DDL takes its first lock.  Does nothing in a synchronous cluster.
+ */
 extern void mtm_agree_begin(void);
-/* Excludes other DDL, so that the caller can look up what to pass to mtm_agree_close().  False if
- * all tables are closed instead. */
+
+/*
+ * Locks out other DDL, so that the caller can look up the relations to pass to mtm_agree_close().
+ * Returns false if all tables have been blocked instead.
+ */
 extern bool mtm_agree_begin_confined(void);
-/* Before that, for a user's statement.  yields: it needs no rights over what it would block. */
+
+/*
+ * Called before mtm_agree_begin_confined() for a user's statement.  "yields" means that the statement
+ * needs no privileges on what it would block, so other DDL may abort it (A8 in session.c).
+ */
 extern void mtm_agree_note_statement(bool yields);
-/* Closes these relations on all nodes, and waits until their changes are merged everywhere.  The
- * merge may still change those that are closed alone (related.c). */
+
+/*
+ * Blocks writes to these relations on all nodes, and waits until their changes are merged everywhere.
+ * For with_related, the related tables (related.c) are blocked too.  For "alone" they are not, so the
+ * merge may still change those relations.
+ */
 extern void mtm_agree_close(List *with_related, List *alone);
-/* Does this transaction lock its tables on all nodes, rather than close them beforehand? */
+
+/* Does this transaction lock its tables on all nodes, rather than block writes to them in advance? */
 extern bool mtm_agree_takes_locks(void);
-/* Closes a relation that is locked on all nodes.  Commits to related ones are held only while this transaction commits. */
+
+/*
+ * Blocks writes to a relation that is already locked on all nodes.  With with_related, commits to the
+ * related tables will be delayed too, but only while this transaction commits.
+ */
 extern void mtm_agree_close_locked(Oid relid, bool with_related);
-/* Commits to all relations are to be held then */
+
+/* Requests that commits to all relations be delayed while this transaction commits */
 extern void mtm_agree_hold_all(void);
-/* That time has come */
+/* At commit, begins to delay the commits selected above, and waits until the nodes have caught up */
 extern void mtm_agree_hold_commits(void);
-/* Has this transaction begun, but left some tables open? */
+/* Does this transaction hold the gate, but block only some tables? */
 extern bool mtm_agree_is_confined(void);
-/* Before a lost node is removed.  From version 1.6 on, this needs no other node and closes nothing. */
+
+/*
+ * Prepares the forced removal of a lost node.  From version 1.6 of the extension on, this requires no
+ * other node and blocks no writes.
+ */
 extern void mtm_agree_begin_without(int lost);
-/* Before a transaction changes a row of this table, or sets this sequence, in either mode */
+
+/*
+ * Called before a transaction writes to a table or sets a sequence; waits while DDL blocks the
+ * relation.  Does nothing in a synchronous cluster.
+ */
 extern void mtm_agree_before_write(Oid relid, bool uses_definitions);
-/* ... and also this, if the row exists already */
+
+/*
+ * Called in addition before an existing row is changed, so that a DDL transaction can lock the table
+ * (A5 in session.c)
+ */
 extern void mtm_agree_before_change(Oid relid);
-/* Does this transaction hold the gate of all nodes? */
+
+/* Does this transaction hold the gate on all nodes? */
 extern bool mtm_agree_has_begun(void);
 /* Would DDL have to wait for another transaction, although this node has executed all committed DDL? */
 extern bool mtm_agree_would_queue(void);
-/* Reopens the nodes, if the statement that has closed them has changed nothing */
+/* Releases the gate on all nodes early, when the statement that took it has changed nothing */
 extern void mtm_agree_withdraw(void);
 /* Would DDL need the gate, which this transaction does not hold? */
 extern bool mtm_agree_is_missing(void);
-/* Then in COMMIT, with the entry in this node's journal: have it stored by all */
+/* Has all nodes test and store the DDL.  Called at commit, after its entry is in this node's journal. */
 extern void mtm_agree_store(const MtmJournalEntry *entry);
-/* Has that come so far that the statement may happen without this transaction? */
+/* Has mtm_agree_store() reached the point where the DDL may take effect even if this transaction aborts? */
 extern bool mtm_agree_may_happen(void);
 
-/* Steps of hooks.c */
+/* Transaction callbacks, called from hooks.c */
 extern void mtm_agree_transaction(XactEvent event);
 extern void mtm_agree_subtransaction(SubXactEvent event, SubTransactionId subid);
 
 /* ---- members (members.c) ---- */
 
-/* Those that have joined, and, as learners, those that are about to.  parted: MTM_RETIRED_NODE()
- * of those that were taken out.  Returns how many; as committed by now. */
+/*
+ * Reads the latest committed members, and returns their number.  Active members are returned as voters,
+ * and joining ones as learners.  *parted gets the MTM_RETIRED_NODE() bits of removed nodes.
+ */
 extern int	mtm_members_read(MtmMember *members, uint32 *parted);
-/* Here, and with this transaction on the other nodes; see mtm.apply_member() */
+
+/* Changes a row of mtm.members, and replicates that with this transaction; see mtm.apply_member() */
 extern void mtm_member_put(int id, const char *name, const char *conninfo, const char *state);
 
-/* ---- what became of a statement (member.c) ---- */
+/* ---- the outcome of stored DDL (member.c) ---- */
 
-/* An entry was merged, in this transaction: if it was stored here, it is done */
+/* Called when this transaction has applied an entry.  If that is the stored DDL, marks it as done. */
 extern void mtm_agree_merged(merge_version version);
-/* Has this node stored a statement that it is going to execute or discard soon? */
+/* Has this node stored DDL that it is going to execute or discard soon? */
 extern bool mtm_agree_is_pending(void);
-/* Is a session of this node still committing it? */
+/* Is a session of this node still committing the DDL with this version? */
 extern bool mtm_agree_is_in_commit(merge_version version);
-/* At start, and after any of this was committed: keep the tables closed while there is one */
+
+/* Rereads mtm.statements after it has changed, and keeps writes blocked while any stored DDL is unresolved */
 extern void mtm_agree_refresh(void);
 
 #endif							/* MTM_AGREE_H */

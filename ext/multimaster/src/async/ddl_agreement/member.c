@@ -1,11 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * member.c
- *		What a node does when another one's session changes definitions; and what it
- *		remembers of statements that it has stored.
+ *		A node's part in the DDL protocol (agree.h): blocking writes, catching up, and storing the DDL.
  *
- * All of these functions are for other nodes.  The session that has closed the tables opens
- * them when it ends.
+ * Writes are blocked by the "gate" (async/journal/gate.c), which one session at a time can hold.
+ *
+ * The SQL functions in this file are called only by nodes, mostly by the session that coordinates the
+ * DDL.  The backend that has blocked writes ("closed" tables) unblocks them when it exits.  Stored DDL
+ * is recorded in mtm.statements, with its outcome once that is known.
  *
  *-------------------------------------------------------------------------
  */
@@ -54,7 +56,7 @@ PG_FUNCTION_INFO_V1(mtm_put_statement);
 PG_FUNCTION_INFO_V1(mtm_refuse_statement);
 PG_FUNCTION_INFO_V1(mtm_ask_statement);
 
-/* How often a wait checks whether it is in vain */
+/* Interval at which a wait rechecks for timeouts, deadlocks and a stopped merge */
 #define LOOK_MS		100
 
 static void (*abort_writer) (int pid) = NULL;
@@ -68,13 +70,13 @@ require_node(void)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("must be superuser to act as a node")));
 	mtm_require_asynchronous_node(NULL);
-	/* It may have forgotten statements, and merges nothing any more */
+	/* A node restored from an older copy may have lost stored DDL, and no longer merges */
 	if (mtm_shared->cause == MTM_CAUSE_SET_BACK)
 		mtm_refuse(ERROR, MTM_REFUSED_STATEMENT);
 	mtm_journal_load();
 }
 
-/* ---- closed to writers ---- */
+/* ---- blocking writes ---- */
 
 static void
 open_tables(int code, Datum arg)
@@ -97,7 +99,10 @@ wait_at_gate(TimestampTz until, const char *obstacle)
 	mtm_wait(Min(left, LOOK_MS), MTM_WAIT_DDL,.cv = &mtm_journal->gate_changed);
 }
 
-/* Returns false after one short wait, and raises an error once the time is up.  Without may_take, it only waits. */
+/*
+ * Makes one attempt to take the gate.  On failure, waits briefly and returns false, or raises an error
+ * if "until" has passed.  If may_take is false, it only waits.
+ */
 static bool
 try_gate(bool may_take, int allowed, bool anyway, TimestampTz until)
 {
@@ -110,13 +115,17 @@ try_gate(bool may_take, int allowed, bool anyway, TimestampTz until)
 	mtm_node_session_resume();
 	ConditionVariablePrepareToSleep(&mtm_journal->gate_changed);
 	may_take = may_take && mtm_writers_acquire(allowed, anyway);
-	/* the journal's housekeeping is brief, and no reason to fail if the timeout is 0 */
+	/* Journal rotation is brief, so wait for it even if the timeout is 0 */
 	if (!may_take)
 		wait_at_gate(mtm_journal->rotating ? until + USECS_PER_SEC : until, "another DDL statement is in progress");
 	ConditionVariableCancelSleep();
 	return may_take;
 }
 
+/*
+ * Waits for the transactions that are still writing to the blocked relations.  Returns the position up
+ * to which the other nodes must merge this node's changes.
+ */
 static merge_version
 await_writers(int allowed, TimestampTz until)
 {
@@ -128,7 +137,10 @@ await_writers(int allowed, TimestampTz until)
 		List	   *lockers = allowed != 0 ? list_make1_int(allowed) : mtm_lockers_holders();
 		ListCell   *lc;
 
-		/* The DDL transaction waits for us over a connection, so PostgreSQL misses this deadlock */
+		/*
+		 * Abort any writer that waits for a lock of the DDL transaction.  That transaction waits for us
+		 * over a connection, so PostgreSQL cannot detect the deadlock.
+		 */
 		foreach(lc, awaited)
 		{
 			if (lockers != NIL && mtm_waits_for(lfirst_int(lc), llast_int(lockers)))
@@ -141,7 +153,7 @@ await_writers(int allowed, TimestampTz until)
 	ConditionVariableCancelSleep();
 	mtm_writers_note_quiet();
 	newest = mtm_writers_newest();
-	/* this makes every other node read the journal, which would be much of the cost of a restore */
+	/* This makes every other node fetch, so avoid it if possible; it would dominate restoring a dump */
 	if (!mtm_others_have_merged(newest))
 		mtm_journal_skip_send_delay();
 	return newest;
@@ -154,9 +166,11 @@ mtm_agree_set_abort(void (*abort_transaction) (int pid))
 }
 
 /*
- * close_tables(allowed int, timeout_ms int, anyway bool): keep writers out, but for that process,
- * until this session ends; anyway: though it is not known what became of a statement.  Returns
- * the newest number of this node's own changes.
+ * close_tables(allowed int, timeout_ms int, anyway bool)
+ *
+ * Blocks writes to all tables until this session ends, except by the process "allowed".  With "anyway",
+ * it proceeds even if the outcome of earlier DDL is unknown.  Returns the highest number of this node's
+ * own changes.
  */
 Datum
 mtm_close_tables(PG_FUNCTION_ARGS)
@@ -169,7 +183,7 @@ mtm_close_tables(PG_FUNCTION_ARGS)
 	PG_RETURN_INT64(await_writers(PG_GETARG_INT32(0), until));
 }
 
-/* open_tables(): undoes all of that, and keeps the session for the next transaction */
+/* open_tables(): unblocks writes and releases the gate, but keeps the session for the next DDL transaction */
 Datum
 mtm_open_tables(PG_FUNCTION_ARGS)
 {
@@ -179,7 +193,10 @@ mtm_open_tables(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* resume_session(): that transaction has begun, and may have to wait for other nodes before it needs this one */
+/*
+ * resume_session(): marks a kept session as in use again, so that it does not end as idle.  The new DDL
+ * transaction may have to wait for other nodes before it needs this one.
+ */
 Datum
 mtm_resume_session(PG_FUNCTION_ARGS)
 {
@@ -189,11 +206,15 @@ mtm_resume_session(PG_FUNCTION_ARGS)
 }
 
 /*
- * queue_for_ddl(allowed int, timeout_ms int, yielding_role text): one attempt to take the gate, in the order of A9 in session.c.
- * The role is empty for DDL that does not yield.  Returns true if it has the gate, and null if it waits for its own role.
+ * queue_for_ddl(allowed int, timeout_ms int, yielding_role text)
  *
- * Session locks keep the order between calls.  Waiters that do not yield share "urgent".  The others need their role's
- * lock, which they keep along with the gate, and then "next".  So no role can be next while it has the gate.
+ * Makes one attempt to take the gate, in the order that A9 in session.c requires.  The role is empty
+ * for DDL that does not yield.  Returns true if it got the gate, null if another session of the same
+ * role is ahead of it, and otherwise false.
+ *
+ * Session-level locks preserve the order between calls.  Waiters that do not yield hold "urgent" in
+ * shared mode, which keeps the others back.  A yielding waiter first needs its role's lock, which it
+ * keeps while it holds the gate, and then "next".  So a role cannot be next while it holds the gate.
  */
 Datum
 mtm_queue_for_ddl(PG_FUNCTION_ARGS)
@@ -216,7 +237,10 @@ mtm_queue_for_ddl(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(name[0] == '\0' || LockRelease(&next, ExclusiveLock, true));
 }
 
-/* end_yielding_ddl(grace_ms int): aborts a yielding transaction that earlier calls have seen for that long (A8 in session.c) */
+/*
+ * end_yielding_ddl(grace_ms int): aborts this node's yielding DDL transaction, if repeated calls have
+ * seen it hold the gate for that long (A8 in session.c)
+ */
 Datum
 mtm_end_yielding_ddl(PG_FUNCTION_ARGS)
 {
@@ -260,8 +284,10 @@ find_relations(ArrayType *pairs)
 }
 
 /*
- * close_relations(allowed int, timeout_ms int, names text[]): the same for some relations, given as
- * pairs of schema and name.  It can be called again to close more.
+ * close_relations(allowed int, timeout_ms int, names text[])
+ *
+ * Like close_tables(), but blocks only the given relations, named by pairs of schema and relation name.
+ * It can be called again to block more.
  */
 Datum
 mtm_close_relations(PG_FUNCTION_ARGS)
@@ -279,7 +305,11 @@ mtm_close_relations(PG_FUNCTION_ARGS)
 	PG_RETURN_INT64(await_writers(PG_GETARG_INT32(0), until));
 }
 
-/* hold_commits(allowed int, timeout_ms int, names text[]): the same, but only commits wait.  No names stand for all. */
+/*
+ * hold_commits(allowed int, timeout_ms int, names text[])
+ *
+ * Like close_relations(), but blocks only commits.  An empty array means all relations.
+ */
 Datum
 mtm_hold_commits(PG_FUNCTION_ARGS)
 {
@@ -293,8 +323,9 @@ mtm_hold_commits(PG_FUNCTION_ARGS)
 }
 
 /*
- * The previous DDL transaction gives up the gate just before it sends its cache invalidations.
- * Its lock is released after them.
+ * Makes the catalog changes of the previous DDL transaction visible.  That transaction releases the
+ * gate just before it sends its cache invalidations, so we wait for its lock on mtm.statements, which
+ * is released after them.
  */
 void
 mtm_agree_see_definitions(void)
@@ -307,8 +338,10 @@ mtm_agree_see_definitions(void)
 }
 
 /*
- * merge_from(node int, upto int8, timeout_ms int) returns bool: waits until that node's changes up
- * to there are here, but not for a merge that has stopped.
+ * merge_from(node int, upto int8, timeout_ms int) returns bool
+ *
+ * Waits until that node's changes are merged here up to "upto".  Returns false on timeout, or if the
+ * merge has stopped.
  */
 Datum
 mtm_merge_from(PG_FUNCTION_ARGS)
@@ -330,8 +363,10 @@ mtm_merge_from(PG_FUNCTION_ARGS)
 }
 
 /*
- * merge_all(newest int8[], timeout_ms int): wait until all of the others up to there is here.
- * Returns the newest number of this node's own changes to the closed relations.
+ * merge_all(newest int8[], timeout_ms int)
+ *
+ * Waits until each other node's changes are merged here up to its element of "newest".  Returns the
+ * highest number of this node's own changes to the blocked relations.
  */
 Datum
 mtm_merge_all(PG_FUNCTION_ARGS)
@@ -359,7 +394,7 @@ mtm_merge_all(PG_FUNCTION_ARGS)
 	PG_RETURN_INT64(mtm_writers_newest());
 }
 
-/* ---- stored statements ---- */
+/* ---- stored DDL ---- */
 
 static uint64
 run(const char *query, int n, Oid *types, Datum *values)
@@ -373,27 +408,28 @@ run(const char *query, int n, Oid *types, Datum *values)
 	return processed;
 }
 
-/* Read the table again when this transaction is committed */
+/* Has this transaction changed mtm.statements? */
 static bool changed = false;
-/* ... which stores this statement; 0: none */
+/* Version of the DDL that this transaction stores, or 0 */
 static merge_version stored = 0;
-/* ... or carries this one out, and leaves that one unsettled */
+/* Version of the DDL that this transaction executes, and of the oldest that remains unresolved; or 0 */
 static merge_version done = 0;
 static merge_version left_unsettled = 0;
 
+/* Transaction callback that publishes changes of mtm.statements in shared memory */
 static void
 at_end(XactEvent event, void *arg)
 {
 	if (!changed || (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT))
 		return;
 	changed = false;
-	/* the exchange process looks */
+	/* Have the exchange process reread the table */
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->statements_changed = true;
-	/* it may have looked since put_statement(), and seen nothing yet */
+	/* It may have reread the table before our commit, and cleared what put_statement() set */
 	if (stored != 0 && event == XACT_EVENT_COMMIT)
 		mtm_journal->unsettled = stored;
-	/* the others would not get it until then (J1) */
+	/* J1: the DDL's entry is not sent while it counts as unresolved, so clear that right away */
 	if (done != 0 && event == XACT_EVENT_COMMIT && mtm_journal->unsettled == done)
 		mtm_journal->unsettled = left_unsettled;
 	SpinLockRelease(&mtm_journal->mutex);
@@ -412,13 +448,15 @@ note_change(void)
 		RegisterXactCallback(at_end, NULL);
 	registered = true;
 	changed = true;
-	/* other nodes act on the answer: no crash may take it back, whatever synchronous_commit is */
+	/* Other nodes act on our answer, so it must survive a crash regardless of synchronous_commit */
 	ForceSyncCommit();
 }
 
 /*
- * put_statement(version int8, last int8, horizon int8, part int, changes bytea, among int): among:
- * the nodes that are to store it
+ * put_statement(version int8, last int8, horizon int8, part int, changes bytea, among int)
+ *
+ * Stores one part of a DDL transaction's journal entry.  "among" is the bitmap of the nodes that must
+ * store it.
  */
 Datum
 mtm_put_statement(PG_FUNCTION_ARGS)
@@ -436,7 +474,7 @@ mtm_put_statement(PG_FUNCTION_ARGS)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("the statement was aborted by the other nodes")));
 	(void) run("INSERT INTO mtm.statement_parts VALUES ($1, $2, $3)", 3, part_types, part);
-	/* from the commit of this on, the node is closed until it knows */
+	/* Once this commits, writes stay blocked until this node knows the outcome */
 	SpinLockAcquire(&mtm_journal->mutex);
 	mtm_journal->unsettled = PG_GETARG_INT64(0);
 	if (mtm_journal->closed_by != MyProcPid)
@@ -447,7 +485,7 @@ mtm_put_statement(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* refuse_statement(version int8): it has not happened */
+/* refuse_statement(version int8): marks stored DDL as aborted */
 Datum
 mtm_refuse_statement(PG_FUNCTION_ARGS)
 {
@@ -478,9 +516,11 @@ mtm_agree_is_in_commit(merge_version version)
 }
 
 /*
- * ask_statement(version int8, asker int, known int, give_up bool): what became of it?  The rules
- * are those of tests/sim/sim_agree.c.  Returns "done", "refused", or the nodes that are known
- * to have stored it, as a number.
+ * ask_statement(version int8, asker int, known int, give_up bool)
+ *
+ * Reports what this node knows about the outcome of a DDL transaction, by the rules in
+ * tests/sim/sim_agree.c.  Returns "done", "refused", or a bitmap of the nodes known to have stored it.
+ * If we have not stored it, we record it as refused, so that we never will.
  */
 Datum
 mtm_ask_statement(PG_FUNCTION_ARGS)
@@ -502,7 +542,11 @@ mtm_ask_statement(PG_FUNCTION_ARGS)
 	MemoryContext context = CurrentMemoryContext;
 
 	require_node();
-	/* After a removal, the asker concludes from "stored" that no session can still commit it */
+
+	/*
+	 * After a node's removal, the caller takes an undecided answer to mean that no session can still
+	 * commit the DDL.
+	 */
 	if (mtm_journal->dropped != 0 && mtm_agree_is_in_commit(PG_GETARG_INT64(0)))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
@@ -526,11 +570,11 @@ mtm_agree_merged(merge_version version)
 
 	if (mtm_journal->unsettled != version)
 		return;
-	/* there is none at a commit, and rows with values out of line cannot be changed without one */
+	/* There is no active snapshot at commit, but updating a row with toasted values needs one */
 	PushActiveSnapshot(GetLatestSnapshot());
-	/* whatever this transaction's snapshot shows */
+	/* Scan with SnapshotSelf, since the row may be newer than this transaction's snapshot */
 	rel = mtm_own_table_open("statements", RowExclusiveLock);
-	/* for mtm_agree_see_definitions() */
+	/* mtm_agree_see_definitions() waits for this lock */
 	LockDatabaseObject(RelationRelationId, RelationGetRelid(rel), 0, RowExclusiveLock);
 	ScanKeyInit(&key, MTM_STATEMENT_VERSION, BTEqualStrategyNumber, F_INT8EQ, Int64GetDatum(version));
 	scan = systable_beginscan(rel, mtm_primary_key_index(rel), true, SnapshotSelf, 1, &key);
@@ -575,7 +619,7 @@ mtm_agree_refresh(void)
 		mtm_journal->unsettled = version;
 	SpinLockRelease(&mtm_journal->mutex);
 	ConditionVariableBroadcast(&mtm_journal->gate_changed);
-	/* J1: more can be promised now */
+	/* J1: entries that waited behind the resolved DDL can be sent now */
 	if (settled)
 		mtm_journal_skip_send_delay();
 }

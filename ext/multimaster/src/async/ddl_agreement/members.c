@@ -1,15 +1,16 @@
 /*-------------------------------------------------------------------------
  *
  * members.c
- *		Who belongs to an asynchronous cluster: the table mtm.members.
+ *		Maintains mtm.members, which lists the nodes of an asynchronous cluster.
  *
- * Each node has its own copy.  What changes it travels as a statement.
+ * Each node has its own copy of the table.  A change is replicated as a call of mtm.apply_member().
  *
- * M1. A node that joins is entered while all others are closed to writers and have all that
- *	   anybody wrote (agree.h).  From then on they keep what it will need.
- * M2. It takes no part in statements that change definitions, and no clients, before it has
- *	   merged the statement that makes it an active one.
- * M3. Nobody gets the id of a node that was active.  It may come back, and is refused.
+ * M1. A joining node is added while writes are blocked on all other nodes, and they have merged all of
+ *	   each other's changes (agree.h).  From then on, they retain the journal entries that it will need.
+ * M2. A joining node takes no part in DDL, and accepts no clients, until it has merged the change that
+ *	   makes it active.
+ * M3. The ID of a node that was once active is never reused, because that node may reconnect and must
+ *	   then be refused.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,7 +28,7 @@
 
 #include "agree.h"
 
-/* mtm.members */
+/* Columns of mtm.members */
 #define MEMBERS_ID			1
 #define MEMBERS_CONNINFO	3
 #define MEMBERS_STATE		4
@@ -81,9 +82,11 @@ mtm_members_read(MtmMember *members, uint32 *parted)
 }
 
 /*
- * apply_member(id int, name text, conninfo text, state text, changed int8): as the node where it
- * was changed has it.  A state is followed by a later one only, and of two connection
- * strings the newer stays, in whatever order they come.  "unused": it has not joined.
+ * apply_member(id int, name text, conninfo text, state text, changed int8)
+ *
+ * Applies a change of a member.  The result does not depend on the order of arrival: the state only
+ * advances, from "joining" through "active" to "parted", and the newer connection string wins.  The
+ * state "unused" deletes a node that has not finished joining.
  */
 Datum
 mtm_apply_member(PG_FUNCTION_ARGS)
@@ -120,7 +123,10 @@ mtm_apply_member(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* The copy of a joining node omits invalid indexes, so it could not follow the remaining steps */
+/*
+ * A joining node's initial copy omits invalid indexes, so it could not replay the remaining steps of a
+ * concurrent index operation.
+ */
 static void
 refuse_unfinished_index(void)
 {
@@ -153,8 +159,10 @@ mtm_member_put(int id, const char *name, const char *conninfo, const char *state
 }
 
 /*
- * node_begin(ids int[], conninfos text[], names text[], states text[], position int8): this server is
- * about to be a node of a cluster with these members, and has all that they wrote up to there.
+ * node_begin(ids int[], conninfos text[], names text[], states text[], position int8)
+ *
+ * Initializes a server that is about to become a node of a cluster with these members.  The server
+ * already has all their changes up to "position".
  */
 Datum
 mtm_node_begin(PG_FUNCTION_ARGS)

@@ -1,25 +1,34 @@
 /*-------------------------------------------------------------------------
  *
  * session.c
- *		The session in which a statement that changes definitions was given.
+ *		The session that runs a DDL transaction, and coordinates the nodes for it (see agree.h).
  *
- * A1. The nodes stay closed as a lock is held: to the end of the transaction, or until the
- *	   subtransaction that has closed them is taken back.  So nothing is left of an attempt
- *	   that has failed, and the next one asks all nodes again.
- * A2. Once the last node is asked to store the statement it may happen, whatever becomes of
- *	   this transaction.  An error must say so (commit/commit.c).
- * A3. A confined transaction closes relations as it needs them.  These include all that it writes
- *	   to, so its entry meets no conflict.  They stay closed as long as the first ones.
- * A4. A stored statement can be executed before it arrives in a journal.  So every node must have
- *	   merged all earlier entries of this node before it stores the statement.
- * A5. If it locks its tables on all nodes, other tables are not closed but held, and only at commit (gate.c, G4).
- *	   That is enough for A3, because a conflicting row that is merged before would wait for our locks, and fail the
- *	   commit.  To avoid that, a table whose existing rows it changes is locked against other writers.
- * A6. The sessions are kept for the next transaction, and end by themselves if none comes.
- * A7. PostgreSQL sees no deadlock that includes a wait for these sessions, so the waiting session looks for it.
- * A8. Only one transaction can have DDL at a time.  One whose statements any role could run must not hold up the others, so it
- *	   "yields": other DDL aborts it after a short wait, and it cannot close all tables by ddl_precedence.
- * A9. Nor may a series of them.  DDL that does not yield gets the gate first, and a yielding role lets another one go next.
+ * The session takes the "gate" on each node, which excludes other DDL, and then blocks writes to
+ * ("closes") the tables that it needs.  A transaction is "confined" if those are not all tables.  To
+ * "hold" a table is to block only commits to it.
+ *
+ * A1. Writes stay blocked for as long as a lock would be held: until the transaction ends, or the
+ *	   subtransaction that blocked them is rolled back.  So a failed attempt leaves nothing behind, and
+ *	   the next one contacts all nodes again.
+ * A2. Once the last node has been asked to store the DDL, it may take effect even if this transaction
+ *	   aborts.  Any error must then say that the outcome is unknown (replication/commit/commit.c).
+ * A3. A confined transaction blocks writes to relations as it needs them.  These include all that it
+ *	   writes to, so its entry cannot conflict.  They stay blocked for as long as the first ones do.
+ * A4. A node can execute stored DDL before the entry arrives in a journal.  So every node must have
+ *	   merged all earlier entries of this node before it stores the DDL.
+ * A5. If the transaction locks its tables on all nodes, other tables are only held, and only while it
+ *	   commits (G4 in async/journal/gate.c).  That suffices for A3, because the merge of an earlier
+ *	   conflicting row would wait for our locks, and make the commit fail.  To avoid such failures, a
+ *	   table whose existing rows we change is locked against other writers.
+ * A6. The connections to the nodes are kept for the next DDL transaction.  The remote sessions end by
+ *	   themselves if none follows.
+ * A7. PostgreSQL cannot detect a deadlock that includes a wait on these connections, so the waiting
+ *	   session checks for it.
+ * A8. Only one transaction at a time can run DDL.  One whose statements any role could run must not
+ *	   hold up the others, so it "yields": other DDL aborts it after a short wait, and it cannot use
+ *	   ddl_precedence to block all tables.
+ * A9. A series of such transactions must not starve others either.  DDL that does not yield gets the
+ *	   gate first, and a yielding role lets another role go next.
  *
  *-------------------------------------------------------------------------
  */
@@ -54,42 +63,43 @@
 
 #define REMOVAL_TIMEOUT_S	5
 #define RECHECK_MS			10
-/* A8 */
+/* A8: how long a waiter lets a yielding transaction run before aborting it */
 #define YIELD_MS			5000
-#define MIN_YIELD_MS		1000	/* for a waiter that yields too, since any role can shorten its timeout */
+#define MIN_YIELD_MS		1000	/* minimum if the waiter yields too, since any role can shorten
+									 * its timeout */
 #define YIELDING_SINCE		10800
 #define LAST_ANSWER_MS		200
-/* A4 takes a round trip even if no node lags, so ddl_timeout = 0 cannot apply to it */
+/* Minimum timeout for A4, which takes a round trip even if no node lags, and so cannot use ddl_timeout = 0 */
 #define MIN_DELIVERY_MS		5000
-/* Each costs a round trip, while no node takes a write */
+/* Size of the parts in which DDL is sent.  Each costs a round trip, during which writes are blocked. */
 #define STORED_PART_BYTES	(4 * 1024 * 1024)
 
 static int	ddl_timeout;		/* ms */
 
-/* The sessions to all members, this one included; by id */
+/* Connections to all members, including this node, indexed by node ID */
 static MtmRemote *conn[MTM_MAX_NODES + 1];
 static bool closed = false;
-static SubTransactionId closed_in;	/* A1; valid while closed */
-static bool may_happen = false; /* A2 */
+static SubTransactionId closed_in;	/* A1: subtransaction that took the gate; valid while "closed" */
+static bool may_happen = false; /* A2: the DDL may take effect even if we abort */
 
-/* A3; the lists are in TopTransactionContext */
+/* A3: the relations blocked so far.  The lists are in TopTransactionContext. */
 static bool confined = false;
 static bool drained = false;
 static List *closed_relations = NIL;
-static List *resting_relations = NIL;	/* those that were closed with all related ones */
+static List *resting_relations = NIL;	/* those whose related tables are blocked too */
 static Oid	last_written = InvalidOid;
 
-/* A5 */
+/* A5: the relations to hold at commit */
 static List *held_relations = NIL;
 static bool holds_all = false;
 static Oid	last_changed = InvalidOid;
 
-/* A6 */
+/* A6: connections kept from the previous DDL transaction */
 static bool may_linger = false;
 static MtmRemote *idle_conn[MTM_MAX_NODES + 1];
 static TimestampTz idle_since;
 
-/* A7 */
+/* A7: what the session is waiting for */
 typedef enum Awaited
 {
 	AWAITS_OTHER,
@@ -101,7 +111,7 @@ static Awaited awaited = AWAITS_OTHER;
 static TimestampTz looked_at;
 static uint64 merge_wait_seen;
 
-/* MTM_RETIRED_NODE() of the nodes that this transaction removes by force */
+/* MTM_RETIRED_NODE() bits of the nodes that this transaction removes by force */
 static uint32 lost_nodes = 0;
 
 static MtmRemote *
@@ -110,7 +120,7 @@ open_session(const MtmMember *member, char **error)
 	return mtm_remote_open((MtmRemoteOptions) {.conninfo = member->conninfo,.context = TopMemoryContext}, error);
 }
 
-/* A7 */
+/* A7: records what we begin to wait for, and restarts the deadlock timer */
 static void
 set_awaited(Awaited what)
 {
@@ -119,7 +129,10 @@ set_awaited(Awaited what)
 	merge_wait_seen = 0;
 }
 
-/* The merge passes most locks of DDL, so only a wait that has lasted since the previous call counts */
+/*
+ * Is the merge blocked by one of our locks?  It is allowed to bypass most locks of DDL, so only a wait
+ * that has lasted since the previous call counts.
+ */
 static bool
 merge_is_stuck_on_me(void)
 {
@@ -131,6 +144,7 @@ merge_is_stuck_on_me(void)
 	return before != 0 && before == merge_wait_seen;
 }
 
+/* A7: called while we wait for a node; checks for a deadlock once per deadlock_timeout */
 static void
 check_deadlock(void *arg)
 {
@@ -147,6 +161,7 @@ check_deadlock(void *arg)
 				 errhint("The transaction might succeed if retried.")));
 }
 
+/* Closes the connections, which releases the gate on all nodes, and resets the transaction's state */
 static void
 end_sessions(void)
 {
@@ -164,7 +179,10 @@ end_sessions(void)
 	last_written = last_changed = InvalidOid;
 }
 
-/* A6.  Does not wait for the answers, and raises no error. */
+/*
+ * A6: has each node release its gate, and caches the connections.  Does not wait for the replies, and
+ * raises no error.
+ */
 static void
 keep_sessions(void)
 {
@@ -182,7 +200,10 @@ keep_sessions(void)
 	idle_since = mtm_steady_time();
 }
 
-/* Closing a socket with unread data resets the connection, which the other node would log */
+/*
+ * Closes the cached connections at process exit.  We read the pending reply first, because closing a
+ * socket with unread data resets the connection, which the other node would log.
+ */
 static void
 close_idle_sessions(int code, Datum arg)
 {
@@ -198,7 +219,7 @@ close_idle_sessions(int code, Datum arg)
 	}
 }
 
-/* Returns NULL if there is none, or it has ended */
+/* Takes the cached connection to a node.  Returns NULL if there is none, or it is no longer usable. */
 static MtmRemote *
 take_idle_session(int id)
 {
@@ -215,7 +236,7 @@ take_idle_session(int id)
 	return NULL;
 }
 
-/* Raises no error and asks for no memory */
+/* Releases the gates at transaction end.  Must not raise errors or allocate memory. */
 void
 mtm_agree_transaction(XactEvent event)
 {
@@ -245,7 +266,7 @@ mtm_agree_withdraw(void)
 	end_sessions();
 }
 
-/* A1.  Those that began within a subtransaction have greater ids */
+/* A1: releases the gates if the subtransaction that took them aborts.  Nested ones have greater IDs. */
 void
 mtm_agree_subtransaction(SubXactEvent event, SubTransactionId subid)
 {
@@ -258,7 +279,7 @@ mtm_agree_subtransaction(SubXactEvent event, SubTransactionId subid)
 		end_sessions();
 }
 
-/* For other DDL, open writers, and the merge */
+/* Timeout of waits for other DDL, for open write transactions, and for the merge */
 static int
 timeout_ms(void)
 {
@@ -283,6 +304,7 @@ fail(int id, const char *what, const char *why)
 			 errhint("DDL needs all nodes of an asynchronous cluster.  Retry the statement when the node is back, or remove the node with mtm.part_node().")));
 }
 
+/* Runs a query on one node and returns its single value, or NULL.  Raises an error if it fails. */
 static char *
 ask(int id, const char *query, int n, const char *const *params)
 {
@@ -294,7 +316,7 @@ ask(int id, const char *query, int n, const char *const *params)
 	return answer;
 }
 
-/* All nodes but that one work on it at the same time */
+/* Runs a query concurrently on all connected nodes other than "except", which may be 0 */
 static void
 ask_all(int except, const char *query, int n, const char *const *params, const int *lengths, const int *formats)
 {
@@ -316,7 +338,7 @@ ask_all(int except, const char *query, int n, const char *const *params, const i
 	}
 }
 
-/* Those that are to take part */
+/* Finds the members that must take part: the active ones, except those in "lost" */
 static int
 find_members(MtmMember *members, uint32 lost)
 {
@@ -343,7 +365,10 @@ parted_nodes(void)
 	return parted;
 }
 
-/* A forced removal commits on one node, and reaches the others a moment later */
+/*
+ * Waits briefly until we know of as many removed nodes as that node does.  A forced removal commits on
+ * one node, and reaches the others a moment later.
+ */
 static void
 wait_for_removals_known_to(int id)
 {
@@ -356,7 +381,7 @@ wait_for_removals_known_to(int id)
 		mtm_wait(10, MTM_WAIT_DDL);
 }
 
-/* Returns false if one of them has been removed meanwhile */
+/* Connects to the members, or raises an error.  Returns false if one of them has been removed meanwhile. */
 static bool
 connect_members(const MtmMember *members, int n)
 {
@@ -414,8 +439,8 @@ numbers_array(const merge_version *numbers)
 }
 
 /*
- * Until each node has merged all that the others wrote.  Merging may make a node write
- * something itself: so once more, until that does not happen.
+ * Waits until each node has merged the changes of all others, up to their positions in "newest".
+ * Merging can make a node write conflict repairs of its own, so we repeat until no position advances.
  */
 static void
 drain(merge_version *newest, const char *timeout)
@@ -442,9 +467,9 @@ drain(merge_version *newest, const char *timeout)
 }
 
 /*
- * The lost node may have died while it stored a statement, or have given it.  If nobody else
- * has carried it out, it has not happened; who has passes it on.  They are all closed, so
- * none of them settles it meanwhile.
+ * Resolves stored DDL that the lost node left undecided, either as its origin or while storing it.  If
+ * any remaining node has executed the DDL, that node will forward it.  Otherwise we abort it.  We hold
+ * the gate on all of them, so none resolves it concurrently.
  */
 static void
 resolve_ddl_of_lost_node(void)
@@ -473,7 +498,7 @@ resolve_ddl_of_lost_node(void)
 	}
 }
 
-/* What the others have got from the lost node is different */
+/* The members may have received different amounts from the lost node.  Returns the highest position. */
 static merge_version
 newest_of_lost(int lost)
 {
@@ -493,9 +518,10 @@ newest_of_lost(int lost)
 }
 
 /*
- * One restore can disable several nodes for good, and they must not block each other's removal.  An asynchronous
- * node is otherwise disabled only if it has been removed already.
- * Returns their MTM_RETIRED_NODE() bits.
+ * Disconnects from nodes that were disabled by a restore from an older copy, and returns their
+ * MTM_RETIRED_NODE() bits.  One restore can permanently disable several nodes, which must not block
+ * each other's removal.  The only other reason for an asynchronous node to be disabled is that it has
+ * been removed already.
  */
 static uint32
 skip_restored_nodes(void)
@@ -514,11 +540,11 @@ skip_restored_nodes(void)
 	return excused;
 }
 
-/* Calls a function that closes tables on every node, and stores the results in newest */
+/* Calls a function that blocks writes on every node, and stores the positions that it returns in "newest" */
 static void
 close_on_each(const char *query, const char *argument, merge_version *newest)
 {
-	/* in the order of their ids: two such sessions cannot wait for each other */
+	/* Go in order of node ID, so that two coordinating sessions cannot deadlock */
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		const char *params[3];
@@ -532,11 +558,11 @@ close_on_each(const char *query, const char *argument, merge_version *newest)
 	}
 }
 
-/* Entries of removed nodes may still be passing between the members */
+/* Like drain(), but also waits for entries of removed nodes that the members are still forwarding */
 static void
 drain_with_removed(merge_version *newest, uint32 absent)
 {
-	/* Once is enough, and a later round may run in parallel mode, which allows no new snapshot */
+	/* Check only in the first round; a later one may run in parallel mode, which allows no new snapshot */
 	uint32		removed = drained ? 0 : parted_nodes();
 
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
@@ -574,7 +600,10 @@ same_members(const MtmMember *a, int n_a, const MtmMember *b, int n_b)
 	return n_a == n_b;
 }
 
-/* A8, A9.  Takes the first node's gate, at which all DDL queues.  Its holder can change, and can be on any node. */
+/*
+ * A8, A9: takes the gate of the lowest-numbered node, where all DDL queues.  While we wait, we ask
+ * every node to abort a yielding holder, since the holder can change, and can be on any node.
+ */
 static void
 queue_for_gate(bool yields)
 {
@@ -592,7 +621,10 @@ queue_for_gate(bool yields)
 		char	   *error;
 		const char *taken = mtm_remote_query(conn[first], "SELECT mtm.queue_for_ddl($1, $2, $3)", 3, params, &error);
 
-		/* A node may not have merged the extension update yet.  Other errors recur when the caller closes it. */
+		/*
+		 * Ignore errors before the deadline, since the node may not have merged the extension update
+		 * that adds this function.  Any other error will recur when the caller blocks writes there.
+		 */
 		if (error != NULL && mtm_steady_time() + 1000 >= until)
 			fail(first, "reported an error", error);
 		if (error != NULL || (taken != NULL && taken[0] == 't'))
@@ -603,7 +635,7 @@ queue_for_gate(bool yields)
 	}
 }
 
-/* Takes the gate on all members but the lost ones, and closes everything unless confine is set */
+/* Takes the gate on all members except the lost ones, and blocks all tables unless "confine" is set */
 static void
 begin(uint32 lost, bool confine, bool yields)
 {
@@ -618,11 +650,15 @@ begin(uint32 lost, bool confine, bool yields)
 	if (!registered)
 		on_proc_exit(close_idle_sessions, 0);
 	registered = true;
-	/* The others do not know of this transaction's removals.  Some may have been rolled back. */
+
+	/*
+	 * Also skip the nodes that this transaction has removed, which the others do not know of yet.
+	 * Check mtm.members, since a removal may have been rolled back.
+	 */
 	lost |= lost_nodes & parted_nodes();
 	n_now = find_members(now, lost);
 	closed_in = GetCurrentSubTransactionId();
-	/* while they were being closed, one may have joined or gone */
+	/* Start over if a member joined or left while we were taking the gates */
 	do
 	{
 		end_sessions();
@@ -645,7 +681,7 @@ begin(uint32 lost, bool confine, bool yields)
 		n_now = find_members(now, lost);
 	} while (!same_members(members, n, now, n_now));
 	mtm_agree_see_definitions();
-	/* whatever changes the members closes everything */
+	/* A6: membership changes always block all tables, so only a confined transaction keeps its connections */
 	may_linger = confined && mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE);
 }
 
@@ -658,7 +694,7 @@ mtm_agree_is_current(void)
 void
 mtm_agree_begin(void)
 {
-	/* in a synchronous cluster, the Raft log orders DDL and writes */
+	/* In a synchronous cluster, the Raft log orders DDL and writes */
 	if (!mtm_shared->eventual)
 		return;
 	if (!closed)
@@ -675,7 +711,7 @@ mtm_agree_begin_confined(void)
 	return confined;
 }
 
-/* A8 */
+/* A8: a transaction yields only as long as all its DDL statements do */
 void
 mtm_agree_note_statement(bool yields)
 {
@@ -696,7 +732,7 @@ mtm_agree_takes_locks(void)
 	return confined && mtm_table_locks_apply() && mtm_objects_stay_since(MTM_DDL_LOCKS_SINCE);
 }
 
-/* A5.  The relations are looked up now, before a statement drops a foreign key. */
+/* A5: notes the related tables to hold at commit.  We look them up now, before DDL can drop a foreign key. */
 static void
 hold_related(List *relids)
 {
@@ -787,7 +823,7 @@ mtm_agree_before_write(Oid relid, bool uses_definitions)
 {
 	if (!mtm_shared->eventual)
 		return;
-	/* A3 */
+	/* A3: a DDL transaction must block or hold every relation that it writes to */
 	if (confined && relid != last_written)
 	{
 		if (mtm_agree_takes_locks())
@@ -799,7 +835,7 @@ mtm_agree_before_write(Oid relid, bool uses_definitions)
 	mtm_journal_enter_relation(relid, uses_definitions);
 }
 
-/* A5 */
+/* A5: a DDL transaction locks a table against other writers before it changes existing rows */
 void
 mtm_agree_before_change(Oid relid)
 {
@@ -811,8 +847,8 @@ mtm_agree_before_change(Oid relid)
 }
 
 /*
- * Lets the reachable members exchange what they have from the lost node.  This is only for the
- * caller's convenience: members that miss it catch up later (replication/async_merge/removed.c).
+ * Waits until the reachable members have exchanged the changes that they have from the lost node.  This
+ * is only a convenience: members that miss it catch up later (replication/async_merge/removed.c).
  */
 static void
 exchange_changes_of(int lost)
@@ -858,7 +894,7 @@ mtm_agree_begin_without(int lost)
 		}
 		PG_END_TRY();
 		lost_nodes |= MTM_RETIRED_NODE(lost);
-		/* other nodes act on it as soon as it is visible */
+		/* Other nodes act on the removal as soon as it is visible, so it must be durable by then */
 		ForceSyncCommit();
 	}
 }
@@ -909,7 +945,7 @@ send_part(const MtmJournalEntry *entry, int part, StringInfo changes)
 	resetStringInfo(changes);
 }
 
-/* The entry, as it stands in this node's journal */
+/* Reads the entry from this node's journal, and sends it to all nodes */
 static void
 send_parts(const MtmJournalEntry *entry)
 {
@@ -944,7 +980,7 @@ send_parts(const MtmJournalEntry *entry)
 	relation_close(rel, NoLock);
 }
 
-/* It was not asked of all: so it has not happened, and this node knows it */
+/* Marks the DDL as aborted on this node.  Some node was never asked to store it, so it cannot take effect. */
 static void
 refuse_here(const char *version)
 {
@@ -954,6 +990,10 @@ refuse_here(const char *version)
 	(void) mtm_remote_query(conn[mtm_shared->my_id], "SELECT mtm.refuse_statement($1)", 1, params, &error);
 }
 
+/*
+ * Has one node commit its stored copy of the DDL.  If it is the last node, a failure leaves the outcome
+ * unknown (A2).
+ */
 static void
 store(int id, bool last, const char *version)
 {
@@ -972,7 +1012,7 @@ store(int id, bool last, const char *version)
 	fail(id, "could not store the statement", error);
 }
 
-/* A4 */
+/* A4: waits until the other nodes have merged all of this node's entries before the DDL */
 static void
 deliver_earlier_entries(merge_version version)
 {
@@ -980,7 +1020,10 @@ deliver_earlier_entries(merge_version version)
 	merge_version newest[MTM_MAX_NODES + 1] = {0};
 	const char *params[2];
 
-	/* A merge that waits for our locks holds the journal back (J1).  Its retry gets a later number. */
+	/*
+	 * A merge transaction that waits for our locks keeps later entries from being sent (J1 in
+	 * async/journal/journal.h), so cancel it.  Its retry gets a position after ours.
+	 */
 	while (mtm_numbers_settled() < version && mtm_steady_time() < until)
 	{
 		int			applier = mtm_shared->applier_procno;
@@ -1011,10 +1054,10 @@ mtm_agree_store(const MtmJournalEntry *entry)
 		others += conn[i] != NULL && i != me;
 	if (confined)
 		deliver_earlier_entries(entry->version);
-	/* after a cancel or timeout here, the other nodes must stop executing it */
+	/* If we are canceled or time out, the other nodes must notice and stop executing the DDL */
 	ask_all(0, "BEGIN; SET LOCAL client_connection_check_interval = 500", 0, NULL, NULL, NULL);
 	send_parts(entry);
-	/* here it has just been done */
+	/* Test the DDL on the other nodes; this one has just executed it */
 	ask_all(me, "SELECT mtm.try_statement($1)", 1, params, NULL, NULL);
 	mtm_statement_timer_stop();
 	CHECK_FOR_INTERRUPTS();
@@ -1024,7 +1067,7 @@ mtm_agree_store(const MtmJournalEntry *entry)
 		if (conn[i] != NULL && i != me)
 			store(i, --others == 0, version);
 	}
-	/* with this transaction, here it is settled */
+	/* Mark the DDL as done on this node, atomically with our commit */
 	mtm_agree_merged(entry->version);
 }
 
