@@ -1,12 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * ddl_outcome.c
- *		Statements that change definitions, as the other nodes carry them out: whether
- *		they can, and what became of one whose session was lost.
+ *		Tests the DDL of other nodes, and resolves DDL whose outcome is unknown.
  *
- * In general the entry arrives with the journal of the node where the statement was given,
- * and that is the answer.  When it does not, the nodes ask each other, by the rules that
- * tests/sim/sim_agree.c tries.
+ * In an asynchronous cluster, every node stores a DDL transaction (a "statement") in mtm.statements
+ * before its origin commits.  Normally the committed entry then arrives in the origin's journal.  If it
+ * does not, for example because the origin has crashed, this node asks the other members.  It executes
+ * the DDL if one of them has executed it or all have stored it, and discards it if one has refused it.
+ * tests/sim/sim_agree.c states and tests this protocol.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,22 +28,22 @@
 
 PG_FUNCTION_INFO_V1(mtm_try_statement);
 
-/* The entry has so long to arrive by itself */
+/* How long we wait for the entry to arrive in a journal before we ask the other nodes */
 #define PATIENCE_MS		1000
 
-/* ---- what was stored ---- */
+/* ---- reading and testing stored DDL ---- */
 
 typedef struct Stored
 {
 	merge_version version;
 	int			part;
-	char	   *buffer;			/* the part */
-	char	   *data;			/* its rest */
+	char	   *buffer;			/* the current part */
+	char	   *data;			/* unread rest of that part */
 	size_t		left;
 	MemoryContext context;
 } Stored;
 
-/* An MtmChangeSource */
+/* MtmChangeSource callback that reads stored DDL from mtm.statement_parts */
 static size_t
 read_stored(void *arg, void *buf, size_t size)
 {
@@ -85,7 +86,7 @@ typedef struct Statement
 	char		state[16];
 	int			told;
 	int			known;
-	int			among;			/* who was to store it */
+	int			among;			/* bitmap of the nodes that were to store it */
 } Statement;
 
 static bool
@@ -120,8 +121,11 @@ look_up(merge_version version, Statement *statement)
 }
 
 /*
- * try_statement(version int8): error out if this node could not carry out what was put here.
- * The session is of another node, and does nothing else.
+ * try_statement(version int8)
+ *
+ * Executes the DDL that put_statement() has stored, and rolls it back.  Raises an error if this node
+ * cannot execute it.  The session belongs to the DDL's coordinator and does nothing else, so it can act
+ * as an applier.
  */
 Datum
 mtm_try_statement(PG_FUNCTION_ARGS)
@@ -148,21 +152,22 @@ mtm_try_statement(PG_FUNCTION_ARGS)
 		mtm_entries_start();
 		started = true;
 	}
-	/* it passes the locks of the proxy that works for the same session */
+	/* Bypass the locks that a proxy backend holds here for the same DDL transaction */
 	mtm_locker_set_role(MTM_LOCKER_EARLY_APPLIER, 0, 0);
 	BeginInternalSubTransaction(NULL);
 	mtm_merge_try(read_stored, &stored, &statement.entry);
 	RollbackAndReleaseCurrentSubTransaction();
 	MemoryContextSwitchTo(context);
 	CurrentResourceOwner = owner;
-	/* the session may be used for another statement */
+	/* Restore the session's state, since it may be reused for the next DDL transaction */
 	mtm_locker_set_role(MTM_LOCKER_SESSION, 0, 0);
 	mtm_am_applier = false;
 	PG_RETURN_VOID();
 }
 
-/* ---- what became of it ---- */
+/* ---- resolving an unknown outcome ---- */
 
+/* Runs an UPDATE of mtm.statements in its own transaction, and flushes the commit */
 static void
 update(const char *query, merge_version version, int set)
 {
@@ -180,7 +185,7 @@ update(const char *query, merge_version version, int set)
 	XLogFlush(XactLastCommitEnd);
 }
 
-/* false: it cannot be reached */
+/* Calls mtm.ask_statement() on another node.  Returns false if we get no answer. */
 static bool
 ask(int id, const char *conninfo, const Statement *s, bool give_up, char *answer, size_t size)
 {
@@ -190,7 +195,7 @@ ask(int id, const char *conninfo, const Statement *s, bool give_up, char *answer
 	const char *params[4] = {version, me, known, give_up ? "t" : "f"};
 	char	   *error;
 	char	   *text = NULL;
-	/* nothing is merged meanwhile, so do not wait long for a node that is down */
+	/* Merging is paused while we ask, so do not wait long for a node that is down */
 	MtmRemote  *conn = mtm_remote_open((MtmRemoteOptions) {.conninfo = conninfo,.timeout_s = 2}, &error);
 
 	if (conn == NULL)
@@ -237,9 +242,9 @@ is_unsettled(merge_version version, Statement *s)
 }
 
 /*
- * Some of the nodes that were to store the statement have been removed (A6 in the simulator).  It
- * has happened only if one of the others has executed it.  Once all of those have dropped the
- * removed nodes, none can be the first to do so.
+ * Resolves DDL after some of the nodes that were to store it have been removed (A6 in
+ * tests/sim/sim_agree.c).  It takes effect only if a remaining node has already executed it.  Once all
+ * remaining nodes have stopped fetching from the removed ones, none can be the first to do so.
  */
 static void
 ask_remaining(Statement *s, uint32 removed)
@@ -272,6 +277,11 @@ ask_remaining(Statement *s, uint32 removed)
 	}
 }
 
+/*
+ * Asks the other nodes about stored DDL, and executes or discards it if their answers decide the
+ * outcome.  If the origin cannot reach a node that is not known to have stored the DDL, it asks the
+ * others in a second pass to refuse it.
+ */
 static void
 ask_others(Statement *s)
 {
@@ -291,7 +301,7 @@ ask_others(Statement *s)
 	{
 		for (int i = 1; i <= MTM_MAX_NODES; i++)
 		{
-			/* the origin first; the others only if that cannot be reached, or is this one */
+			/* Ask the origin first, and the others only if it is unreachable or we are the origin */
 			int			id = i == 1 ? origin : i <= origin ? i - 1 : i;
 			char		answer[32];
 			bool		give_up = me == origin && pass == 1 && (silent & ~s->known) != 0;
@@ -308,7 +318,7 @@ ask_others(Statement *s)
 			}
 			if (strcmp(answer, "done") == 0)
 			{
-				/* should it come with a journal, too, it is known by its number */
+				/* If the entry later arrives in a journal too, it is skipped because of its version */
 				execute_stored_ddl(s);
 				return;
 			}
@@ -320,7 +330,7 @@ ask_others(Statement *s)
 			}
 			s->known |= atoi(answer) | 1 << id;
 			if (id == origin)
-				return;			/* it knows more, and asks itself */
+				return;			/* the origin is up, and will resolve it */
 		}
 	}
 	update("UPDATE mtm.statements SET known = known | $2 WHERE version = $1", version, s->known);
@@ -328,7 +338,7 @@ ask_others(Statement *s)
 		execute_stored_ddl(s);
 }
 
-/* Also after an error */
+/* Ends an attempt to resolve stored DDL.  Must also be called after an error. */
 void
 mtm_settle_end(void)
 {

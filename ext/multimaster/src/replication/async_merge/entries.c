@@ -1,16 +1,20 @@
 /*-------------------------------------------------------------------------
  *
  * entries.c
- *		Entries of another node's journal become part of this one.
+ *		Applies the entries of another node's journal in local transactions.
  *
- * E1. Rows, their versions, the entry in this node's journal, and how much of its origin is
- *	   here now: all of that is one local transaction.  So each entry is merged once,
- *	   whatever crashes, and from wherever it comes.
- * E2. It gets a place of its own here, so that who reads this node's journal in order gets
- *	   no effect before its cause.  With two members there is nobody to read it.
- * E3. The commit is asynchronous.  What others are told is on disk (journal/read.c).
- * E4. Constraints are repaired before the commit.  If there is something to repair and the
- *	   journal has more, the transaction goes on for a while: its node's repair may follow.
+ * An "answer" is the result of one call of mtm.read_journal() on a peer.  It has a row for each part of
+ * an entry, and ends with a trailer row (async/journal/read.c).
+ *
+ * E1. One local transaction writes the rows, their versions, the entry's copy in our journal, and our
+ *	   progress for its origin.  So each entry is merged exactly once, despite crashes, and whichever
+ *	   node forwards it.
+ * E2. The copy gets a new position ("place") in our journal, so a node that reads our journal in order
+ *	   never gets a change before one that it depends on.  With only two members, no node needs the
+ *	   copy.
+ * E3. The commit is asynchronous.  async/journal/read.c flushes it before reporting it to other nodes.
+ * E4. Constraint violations are repaired before commit.  If there are any and the peer's journal has
+ *	   more entries, we first keep merging for a while, because that node's own repair may follow.
  *
  *-------------------------------------------------------------------------
  */
@@ -27,15 +31,15 @@
 
 #include "merge_private.h"
 
-/* Of one local transaction */
+/* Limits on the size of one local transaction */
 #define BATCH_ENTRIES	256
 #define BATCH_BYTES		(1024 * 1024)
-/* It takes no further entry then: sessions wait for its rows */
+/* A transaction takes no further entry after this time, since sessions may be waiting for its row locks */
 #define BATCH_MS		250
-/* E4: ... or so much longer */
+/* E4: additional time for which it keeps merging in the hope of finding a repair */
 #define LOOK_AHEAD_MS	1000
 
-/* The entry that is read, part by part */
+/* State for reading one entry from a peer, part by part */
 typedef struct Parts
 {
 	MtmPeer    *peer;
@@ -44,32 +48,36 @@ typedef struct Parts
 	merge_version place;
 	int			part;
 	bool		final;
-	const char *data;			/* rest of the part */
+	const char *data;			/* unread rest of the current part */
 	size_t		left;
 	size_t		bytes;
 } Parts;
 
-/* An entry's changes, from wherever they come */
+/* Source of an entry's changes: a peer's journal, or stored DDL */
 typedef struct Input
 {
 	MtmChangeSource read;
 	void	   *arg;
-	MtmJournalWriter *copy;		/* E2; NULL: nobody needs it */
+	MtmJournalWriter *copy;		/* E2: writes the copy to our journal; NULL if not needed */
 } Input;
 
-/* What was fetched of an entry that is longer than one answer; also after an error */
+/*
+ * The latest follow-up answer, for an entry that spans several.  Static, so it can be freed after an
+ * error.
+ */
 static PGresult *fetched = NULL;
 
 static MemoryContext batch_context;
 static MemoryContext entry_context;
 
-/* How much of each node is here, with what the open transaction has merged */
+/* How far each node's changes have been merged, including by the open transaction */
 static merge_version upto[MTM_MAX_NODES + 1];
 static bool changed[MTM_MAX_NODES + 1];
 static bool is_open = false;
-static uint64 opened_ms;		/* is_open */
-static uint64 broken_ms;		/* is_open: since when E4 keeps it so; 0: it does not */
-static int	generation;			/* is_open.  This process changes it, between transactions */
+static uint64 opened_ms;		/* when the open transaction began */
+static uint64 broken_ms;		/* when E4 began to extend it, or 0 */
+static int	generation;			/* journal generation that it writes to; only this process switches generations,
+								 * between transactions */
 
 void
 mtm_entries_start(void)
@@ -116,7 +124,7 @@ mtm_merge_forget(void)
 	SpinLockRelease(&mtm_journal->mutex);
 }
 
-/* ---- parts ---- */
+/* ---- reading an entry's parts ---- */
 
 static void
 begin_part(Parts *p)
@@ -135,14 +143,14 @@ begin_part(Parts *p)
 	p->row++;
 }
 
-/* The last row of an answer is not part of an entry */
+/* Are there more entry parts in the answer?  Its last row is a trailer, and does not count. */
 static bool
 answer_has_more(const Parts *p)
 {
 	return p->row < PQntuples(p->answer) - 1;
 }
 
-/* What follows that part of the entry at hand */
+/* Fetches a new answer that begins after the given part of the current entry */
 static void
 fetch_after(Parts *p, int part)
 {
@@ -168,7 +176,7 @@ next_part(Parts *p)
 	begin_part(p);
 }
 
-/* An MtmChangeSource */
+/* MtmChangeSource callback that reads an entry from the peer's answers */
 static size_t
 read_parts(void *arg, void *buf, size_t size)
 {
@@ -188,9 +196,9 @@ read_parts(void *arg, void *buf, size_t size)
 	return n;
 }
 
-/* ---- one entry ---- */
+/* ---- merging one entry ---- */
 
-/* An MtmChangeSource */
+/* MtmChangeSource callback that also copies what it reads to our journal (E2) */
 static size_t
 read_input(void *arg, void *buf, size_t size)
 {
@@ -202,7 +210,7 @@ read_input(void *arg, void *buf, size_t size)
 	return n;
 }
 
-/* E2 */
+/* E2: is there a third node that might fetch this origin's entries from us? */
 static bool
 is_wanted_by_others(int origin)
 {
@@ -214,7 +222,10 @@ is_wanted_by_others(int origin)
 	return false;
 }
 
-/* Settings of the rows that follow */
+/*
+ * Does this settings record say that the following rows were written with session_replication_role =
+ * replica, and hence without foreign key checks?
+ */
 static bool
 is_of_replica(const MtmChange *change)
 {
@@ -226,7 +237,10 @@ is_of_replica(const MtmChange *change)
 	return false;
 }
 
-/* Settings, a SELECT (a step of ours, as for setval()) and NOTIFY come while others write */
+/*
+ * Is this change real DDL, for which writes were blocked on all nodes?  Settings, internal SELECTs (as
+ * for setval()) and NOTIFY use the same record type, but are replicated while other sessions write.
+ */
 static bool
 is_definition(const MtmChange *change)
 {
@@ -262,7 +276,7 @@ mtm_merge_change(const MtmChange *change, const MtmMergeEntry *entry)
 	}
 }
 
-/* Returns whether it has changed definitions */
+/* Applies all changes of an entry.  Returns true if they included DDL. */
 static bool
 merge_changes(Input *input, MtmMergeEntry *entry)
 {
@@ -284,7 +298,7 @@ merge_changes(Input *input, MtmMergeEntry *entry)
 	{
 		char		ignored[1024];
 
-		/* E2 */
+		/* E2: read the skipped entry anyway, so that it is copied for other nodes */
 		while (read_input(input, ignored, sizeof(ignored)) > 0)
 			CHECK_FOR_INTERRUPTS();
 		return false;
@@ -316,7 +330,7 @@ merge_changes(Input *input, MtmMergeEntry *entry)
 	return defines;
 }
 
-/* With the entry's snapshot */
+/* Merges one entry under a new snapshot, and checks its foreign keys */
 static void
 merge_input(Input *input, MtmMergeEntry *entry)
 {
@@ -329,8 +343,10 @@ merge_input(Input *input, MtmMergeEntry *entry)
 	mtm_rows_begin_entry(entry_context);
 	if (merge_changes(input, entry) && !entry->resolves)
 	{
-		/* nobody else wrote meanwhile, so its origin has checked what refers to what; and its
-		 * rows may be of tables that are different by now */
+		/*
+		 * Skip the foreign key checks.  Writes were blocked during the DDL, so the origin's checks
+		 * still hold, and the queued rows may belong to tables whose definitions have changed since.
+		 */
 		mtm_foreign_discard();
 	}
 	else if (entry->force == MTM_FORCE_UNCHECKED)
@@ -364,7 +380,7 @@ merge_entry(MtmChangeSource source, void *arg, MtmMergeEntry *entry)
 	}
 	mtm_numbers_note(entry->last);
 	mine.place = mtm_numbers_take(1, &last, &mine.generation);
-	/* X4 in exchange.c */
+	/* Our own stored DDL keeps its original position (X4 in exchange.c) */
 	if (origin == mtm_shared->my_id)
 		mine.place = entry->version;
 	entry->generation = generation = mine.generation;
@@ -376,15 +392,18 @@ merge_entry(MtmChangeSource source, void *arg, MtmMergeEntry *entry)
 	mtm_agree_merged(entry->version);
 	CommandCounterIncrement();
 
-	/* a statement that is carried out late comes after what its origin has promised: what is
-	 * here is not to come again, from whoever passes it on */
+	/*
+	 * Never move backward.  Stored DDL that is executed late can be older than the position that its
+	 * origin has already reported, and we must not merge later entries again when another node forwards
+	 * them.
+	 */
 	upto[origin] = Max(upto[origin], entry->last);
 	changed[origin] = true;
 }
 
-/* ---- an answer ---- */
+/* ---- merging an answer ---- */
 
-/* E1.  id: whose journal was read, up to place */
+/* E1: commits the open transaction with our progress.  We have read node id's journal up to "place". */
 static void
 commit(int id, merge_version place)
 {
@@ -392,7 +411,7 @@ commit(int id, merge_version place)
 		return;
 	mtm_foreign_repair();
 	mtm_violations_resolve();
-	/* once, also for a row that each of the entries has changed */
+	/* Write the versions only now, so that a row changed by many entries is written once */
 	mtm_versions_flush(generation);
 	mtm_tables_close_all();
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
@@ -419,7 +438,10 @@ commit(int id, merge_version place)
 	mtm_violations_back_off();
 }
 
-/* E4, between entries.  If so, the answer has another one */
+/*
+ * E4: should the transaction take another entry, in case that repairs its violations?  Called between
+ * entries.  If it returns true, the answer has another entry.
+ */
 static bool
 awaits_repair(Parts *p)
 {
@@ -427,7 +449,7 @@ awaits_repair(Parts *p)
 
 	if (!is_open || at_end || (broken_ms != 0 && mtm_lease_clock_ms() >= broken_ms + LOOK_AHEAD_MS))
 		return false;
-	/* once for each answer: it may have to read whole tables */
+	/* Check only once per answer, since the check may have to scan whole tables */
 	if ((broken_ms == 0 || !answer_has_more(p)) && !mtm_violations_exist() && !mtm_foreign_is_broken())
 		return false;
 	if (broken_ms == 0)
@@ -466,13 +488,19 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 		parts.left = 0;
 		if (entry.version <= upto[mtm_version_node(entry.version)])
 		{
-			/* it came from somebody else meanwhile; the rest of it need not be fetched */
+			/*
+			 * Another node has already forwarded this entry.  Skip it, without fetching its remaining
+			 * parts.
+			 */
 			while (answer_has_more(&parts) && mtm_answer_int(parts.answer, parts.row, ANSWER_PLACE) == parts.place)
 				parts.row++;
 		}
 		else
 		{
-			/* DDL can take long, and writers must not wait for the rows of other entries meanwhile */
+			/*
+			 * Commit before DDL, which can take long, so that writers do not wait for earlier entries'
+			 * row locks.
+			 */
 			if (entry.version == mtm_journal->unsettled)
 				commit(mtm_peer_id(peer), *place);
 			merge_entry(read_parts, &parts, &entry);
@@ -487,7 +515,7 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 			commit(mtm_peer_id(peer), *place);
 			entries = 0;
 			parts.bytes = 0;
-			/* E2: from here on, a new one needs the entries */
+			/* E2: reload the members now, since a new one needs copies of all following entries */
 			if (other_members)
 				(void) mtm_members_load(members);
 		}
@@ -497,7 +525,7 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 	fetched = NULL;
 }
 
-/* ---- a statement that was stored here (ddl_outcome.c) ---- */
+/* ---- DDL that was stored on this node (ddl_outcome.c) ---- */
 
 void
 mtm_merge_stored(MtmChangeSource source, void *arg, MtmMergeEntry *entry)

@@ -1,21 +1,24 @@
 /*-------------------------------------------------------------------------
  *
  * exchange.c
- *		The process that fetches the others' journals and merges them.
+ *		The exchange process, which fetches the journals of the other nodes and merges them.
  *
- * It has a connection to each other member, and asks there: what is new after this place?
- * Then it waits for news, or for a second, and asks again.  So a node that is away costs
- * nothing but an attempt to connect now and then, and what it wrote meanwhile is fetched when
- * it is back.
+ * The process has a connection to each other member (a "peer"), on which it requests the entries after
+ * the last journal position ("place") that it has read.  When it has caught up, it waits on the peer
+ * for new entries, for up to a second, and asks again.  A node that is down therefore costs only
+ * periodic connection attempts, and its changes are fetched when it returns.  The process also does the
+ * journal's housekeeping.
  *
- * X1. What an answer brings is merged before the next question.  After an error the place
- *	   is that of the last transaction that was committed.
- * X2. A node cannot go on without an entry: an error that lasts is shown (mtm.status()) and
- *	   tried again, until it passes or the node is resumed (resume.c).  Its own sessions go on writing.
- * X3. A node gets its own statements from nobody.  While it does not know what became of one
- *	   (ddl_outcome.c), it merges nothing: the others may have written by the new definitions.
- * X4. If it then executes the statement, the entry gets its original place, ahead of what was
- *	   written to other tables meanwhile.  So the journal must still be in the same generation.
+ * An "answer" is the result of one such request, a call of mtm.read_journal() (async/journal/read.c).
+ *
+ * X1. Each answer is merged before the next request is sent.  After an error, we resume from the
+ *	   position stored by the last committed transaction.
+ * X2. An entry cannot be skipped.  A persistent error is reported in mtm.status(), and retried until it
+ *	   goes away or the administrator resumes the node (resume.c).  Local sessions can still write.
+ * X3. No node sends us our own DDL.  While the outcome of such DDL is unknown (ddl_outcome.c), we merge
+ *	   nothing, because the other nodes may already have written rows under the new definitions.
+ * X4. If we then execute that DDL, its entry gets its original journal position, ahead of what was
+ *	   written to other tables meanwhile.  So the journal must not switch generations in between.
  *
  *-------------------------------------------------------------------------
  */
@@ -41,57 +44,60 @@
 
 #define ANSWER_BYTES		(1024 * 1024)
 #define WAIT_FOR_NEWS_MS	1000
-#define SILENCE_MS			10000	/* a question is answered within that, or the link is lost */
-#define RETRY_MS			500		/* between attempts to connect */
-#define NEWCOMER_RETRY_MS	2000	/* ... to one that may be hours from being a node */
+#define SILENCE_MS			10000	/* the connection counts as lost after this long without a reply */
+#define RETRY_MS			500		/* delay between connection attempts */
+#define NEWCOMER_RETRY_MS	2000	/* same for a joining node, which may be copying data for hours */
 #define HOUSEKEEPING_MS		1000
 #define CLOCK_PERIOD_MS		10000
 #define ERROR_RETRY_MIN_MS	2
 #define ERROR_RETRY_MAX_MS	5000
 #define RESUME_RETRY_MS		50
-/* So many attempts are ordinary: sessions of this node were faster */
+/* Number of retries after transient errors, such as conflicts with local sessions, before we report them */
 #define QUIET_ATTEMPTS		20
 
 typedef enum PeerState
 {
-	PEER_RESTS,					/* until due_ms */
+	PEER_RESTS,					/* disconnected until due_ms */
 	PEER_CONNECTS,
-	PEER_WAITS,					/* for news: there */
+	PEER_WAITS,					/* running mtm.wait_for_news() on the peer */
 	PEER_ASKED
 } PeerState;
 
 struct MtmPeer
 {
-	int			id;				/* 0: not in use */
+	int			id;				/* node ID, or 0 if the slot is unused */
 	char		conninfo[MTM_CONNINFO_MAX];
 	PeerState	state;
 	uint64		due_ms;
 	MtmConnect	connect;
 	PGconn	   *conn;
-	PGresult   *answer;			/* begun, and not complete yet */
-	merge_version place;		/* its journal was read up to here */
-	merge_version known[MTM_MAX_NODES + 1]; /* how much of each node it has */
-	bool		told;			/* known is from this process's life */
-	bool		answers;		/* on this connection */
-	/* How far its clock is ahead.  Whatever delays an answer makes it seem less, so the
-	 * most counts, of this period and the one before */
+	PGresult   *answer;			/* result of a query that has not finished yet */
+	merge_version place;		/* position up to which we have read its journal */
+	merge_version known[MTM_MAX_NODES + 1]; /* how far it has merged each node's changes */
+	bool		told;			/* has it reported known[] since this process started? */
+	bool		answers;		/* has a fetch succeeded on this connection? */
+
+	/*
+	 * How far its clock is ahead of ours, in the current and the previous period.  Any delay of an
+	 * answer lowers the measured value, so we use the maximum.
+	 */
 	int64		ahead_us[2];
 	uint64		period_ends_ms;
 	bool		clock_is_far;
-	int			attempts;		/* that failed in a row: one entry at a time, and with pauses */
-	merge_version failed_at;	/* the entry of the last one; 0: none in particular */
-	bool		backlog;		/* it has failed, and its journal was not read to the end since */
+	int			attempts;		/* consecutive failures; if any, we merge one entry at a time, with backoff */
+	merge_version failed_at;	/* version of the entry that failed last, or 0 if unknown */
+	bool		backlog;		/* a merge has failed, and we have not reached the end of its journal since */
 };
 
 static MtmPeer peers[MTM_MAX_NODES + 1];
 static bool sockets_changed = true;
 static uint64 next_housekeeping_ms = 0;
-/* A stored statement has happened, but cannot be carried out here */
+/* True if stored DDL is known to have committed, but fails on this node */
 static bool statement_fails = false;
 
 int			mtm_clock_skew_warning;
 
-/* Not the time of day: that may be set back */
+/* Returns a monotonic time, since the wall clock can jump backward */
 static uint64
 now_ms(void)
 {
@@ -151,12 +157,16 @@ disconnect_peer(MtmPeer *peer, const char *why)
 {
 	if (peer->state == PEER_CONNECTS)
 		mtm_connect_end(&peer->connect);
-	/* one that is about to join, or has not heard of this node, is asked again and again */
+
+	/*
+	 * Log only the loss of a working connection.  A node that is joining, or does not know us yet,
+	 * fails repeatedly.
+	 */
 	if (peer->answers)
 		ereport(LOG, (errmsg("lost the connection to node %d: %s", peer->id, why)));
 	peer->answers = peer->backlog = false;
 	mtm_link_failed(peer->id, MTM_LINK_UNREACHABLE, MTM_CAUSE_NONE, why);
-	/* not before: why may be its last message */
+	/* Free these only now, since "why" may point to their error message */
 	PQclear(peer->answer);
 	peer->answer = NULL;
 	PQfinish(peer->conn);
@@ -203,7 +213,10 @@ ask(MtmPeer *peer)
 	peer->due_ms = now_ms() + SILENCE_MS;
 }
 
-/* There was nothing more: it is asked again when there is, or to hear that there is not */
+/*
+ * We have read the peer's whole journal, so wait on the peer for new entries.  We fetch again even
+ * after a timeout, to learn its current position.
+ */
 static void
 wait_for_news(MtmPeer *peer)
 {
@@ -220,8 +233,9 @@ wait_for_news(MtmPeer *peer)
 }
 
 /*
- * Reads what has arrived, and waits for nothing: PQgetResult() would, between the rows and
- * the end of an answer, for as long as a server is silent.
+ * Collects the results that have arrived, and returns true if the query has finished.  Never blocks.  A
+ * plain PQgetResult() would block between the rows and the end of the reply, for as long as the server
+ * is silent.
  */
 static bool
 is_complete(MtmPeer *peer)
@@ -253,7 +267,7 @@ mtm_peer_next_parts(MtmPeer *peer, merge_version place, int part)
 	heard_ms = now_ms();
 	while (!is_complete(peer))
 	{
-		/* a wake-up does not begin the time anew */
+		/* Measure from the last data received, so that a latch wakeup does not restart the timeout */
 		const uint64 silent_ms = now_ms() - heard_ms;
 		int			events = mtm_wait((long) (SILENCE_MS - Min(silent_ms, SILENCE_MS)), MTM_WAIT_PEER,.node = peer->id,
 									  .socket = PQsocket(peer->conn),.socket_events = WL_SOCKET_READABLE);
@@ -279,6 +293,7 @@ mtm_peer_next_parts(MtmPeer *peer, merge_version place, int part)
 	return result;
 }
 
+/* Updates the peer's clock skew from the timestamp in an answer, and warns if it is too large */
 static void
 note_clock(MtmPeer *peer, TimestampTz clock)
 {
@@ -307,7 +322,10 @@ note_clock(MtmPeer *peer, TimestampTz clock)
 	SpinLockRelease(&mtm_journal->mutex);
 }
 
-/* How much it has of each node; all that it will ever send of them is newer */
+/*
+ * Notes how far the peer has merged each node's changes, from the trailer of an answer that we have
+ * merged.  Any entry that it sends from now on is newer than that.
+ */
 static void
 update_peer_positions(MtmPeer *peer, const PGresult *answer)
 {
@@ -315,7 +333,7 @@ update_peer_positions(MtmPeer *peer, const PGresult *answer)
 	const char *array = PQgetvalue(answer, row, ANSWER_UPTO);
 
 	peer->place = Max(peer->place, mtm_answer_int(answer, row, ANSWER_PLACE));
-	/* an array's binary form: 5 words, then length and value of each element */
+	/* A binary array has a header of five 4-byte words, and then each element's length and value */
 	if (PQgetisnull(answer, row, ANSWER_UPTO) || PQgetlength(answer, row, ANSWER_UPTO) < 20 + 12 * MTM_MAX_NODES)
 		return;
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
@@ -323,12 +341,12 @@ update_peer_positions(MtmPeer *peer, const PGresult *answer)
 		uint64		n;
 
 		memcpy(&n, array + 20 + 12 * (i - 1) + 4, sizeof(n));
-		/* what it had it keeps, also when for the moment it does not say so */
+		/* The peer's progress never decreases, even if it temporarily reports less */
 		peer->known[i] = Max(peer->known[i], (merge_version) pg_ntoh64(n));
 	}
 	peer->told = true;
 	mtm_progress_confirmed(peer->id, peer->known[mtm_shared->my_id]);
-	/* what it has of others stands in its journal, which was read to the end */
+	/* We have read its journal to the end, so we now have everything that it has of other nodes */
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
 		if (i != mtm_shared->my_id)
@@ -336,7 +354,10 @@ update_peer_positions(MtmPeer *peer, const PGresult *answer)
 	}
 }
 
-/* X2.  What has failed may have come from another node since, or its node may have gone */
+/*
+ * X2: clears the error state if nothing fails any more.  A failed entry may since have been merged from
+ * another peer, or its peer may have been removed.
+ */
 static void
 review_failures(void)
 {
@@ -380,7 +401,7 @@ handle_error(MtmPeer *peer, ErrorData *error)
 	}
 	if (attempts > 1 && (!quiet || attempts > QUIET_ATTEMPTS))
 		(void) mtm_failing_index_give_up(error);
-	/* X1; and a question may be half answered */
+	/* X1: go back to the committed position.  Also reconnect, since a reply may be partly read. */
 	StartTransactionCommand();
 	mtm_progress_read(peer->id, &upto, &peer->place);
 	CommitTransactionCommand();
@@ -396,14 +417,14 @@ mtm_peers_forget_promises(int node)
 {
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
-		/* An answer that is under way leaves out what we claimed to have */
+		/* Discard any answer in flight, since it omits the entries that we claimed to have */
 		if (peers[i].id != 0)
 			disconnect_peer(&peers[i], "a node was set back to an earlier time");
 		peers[i].known[node] = 0;
 	}
 }
 
-/* If not, the peer rests */
+/* Checks the answer's timelines against ours.  On a mismatch, disconnects the peer and returns false. */
 static bool
 has_same_history(MtmPeer *peer, const PGresult *answer)
 {
@@ -415,14 +436,14 @@ has_same_history(MtmPeer *peer, const PGresult *answer)
 	CommitTransactionCommand();
 	if (forked == 0)
 		return true;
-	/* Promises may have been withdrawn */
+	/* The check may have lowered our progress for a restored node, so reload it */
 	mtm_merge_forget();
 	snprintf(why, sizeof(why), MTM_FORK_MESSAGE, forked);
 	disconnect_peer(peer, why);
 	return false;
 }
 
-/* False: it has failed, and the peer rests */
+/* Merges an answer, catching errors.  Returns false if that failed, and the peer was disconnected. */
 static bool
 try_merge(MtmPeer *peer, const PGresult *answer)
 {
@@ -467,7 +488,7 @@ try_merge(MtmPeer *peer, const PGresult *answer)
 static void
 merge(MtmPeer *peer, PGresult *answer)
 {
-	/* X3: it is asked for again */
+	/* X3: discard entries while our own DDL is unresolved; they will be fetched again */
 	bool		too_early = PQntuples(answer) > 1 && mtm_own_statement_is_unsettled();
 	bool		more = !too_early && PQgetisnull(answer, PQntuples(answer) - 1, ANSWER_UPTO);
 	bool		failed;
@@ -536,7 +557,7 @@ take_answer(MtmPeer *peer)
 	merge(peer, answer);
 }
 
-/* Whatever may have happened on its connection, or by its time */
+/* Advances a peer's state machine, for a socket event ("ready") or an expired timer */
 static void
 serve_peer(MtmPeer *peer, bool ready)
 {
@@ -580,7 +601,7 @@ serve_peer(MtmPeer *peer, bool ready)
 	}
 }
 
-/* ---- all ---- */
+/* ---- all peers, and housekeeping ---- */
 
 static void
 load_members(void)
@@ -605,7 +626,7 @@ load_members(void)
 		}
 		if (m != NULL && peer->id != 0 && strcmp(peer->conninfo, m->conninfo) == 0)
 		{
-			/* it may have joined now */
+			/* It may have just finished joining, so reconnect without delay */
 			if (peer->state == PEER_RESTS)
 				peer->due_ms = now_ms();
 			continue;
@@ -629,7 +650,7 @@ load_members(void)
 	sockets_changed = true;
 }
 
-/* Up to here every member has everything from everybody, and has said so */
+/* Returns the position up to which every member has confirmed merging the changes of every node */
 static merge_version
 find_horizon(void)
 {
@@ -653,7 +674,10 @@ find_horizon(void)
 	return horizon;
 }
 
-/* For who reads it with those of the consensus worker */
+/*
+ * Publishes the journal's size and the lag, in the status fields that the consensus worker fills in a
+ * synchronous cluster.
+ */
 static void
 publish_lag(uint64 bytes)
 {
@@ -665,7 +689,11 @@ publish_lag(uint64 bytes)
 	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
 	mtm_shared->log_bytes = bytes;
 	mtm_links_review();
-	/* it grows during a lock wait (replication/changes/merge_wait.c) */
+
+	/*
+	 * Reset our own lag, which is raised while the merge waits for a lock
+	 * (replication/changes/merge_wait.c)
+	 */
 	mtm_shared->member[mtm_shared->my_id].lag_us = 0;
 	for (int i = 1; i <= MTM_MAX_NODES; i++)
 	{
@@ -714,7 +742,7 @@ run(const char *query, int64 argument)
 		elog(ERROR, "could not run \"%s\"", query);
 }
 
-/* What nobody will ask for any more */
+/* Once a minute, deletes metadata that the horizon has passed, and expired conflict history */
 static void
 forget_old(void)
 {
@@ -730,7 +758,7 @@ forget_old(void)
 	mtm_images_forget(mtm_horizon());
 	if (SPI_connect() != SPI_OK_CONNECT)
 		elog(ERROR, "SPI_connect failed");
-	/* who has not heard of one takes it for refused */
+	/* Keep resolved DDL until the horizon passes it, since a node without a record of it answers "refused" */
 	run("DELETE FROM mtm.statements WHERE version <= $1 AND state <> 'stored'", mtm_horizon());
 	run("DELETE FROM mtm.statement_parts p WHERE NOT EXISTS"
 		" (SELECT FROM mtm.statements s WHERE s.version = p.version) AND version <= $1", mtm_horizon());
@@ -745,7 +773,7 @@ forget_old(void)
 	CommitTransactionCommand();
 }
 
-/* X4 */
+/* X4: rotates the journal's generations, unless local DDL is running or stored DDL is unresolved */
 static void
 rotate_generations(void)
 {
@@ -776,7 +804,7 @@ run_housekeeping(void)
 	const bool	is_due = now_ms() >= next_housekeeping_ms;
 	ErrorData  *volatile error = NULL;
 
-	/* Each DDL transaction comes here twice, and needs only the first steps */
+	/* Each DDL transaction wakes us twice.  Such calls only resolve DDL, and skip the periodic work. */
 	if (!is_due && !*(volatile bool *) &mtm_journal->statements_changed)
 		return;
 	if (is_due)
@@ -892,7 +920,7 @@ void
 mtm_exchange(void)
 {
 	static const MtmBackgroundSetting settings[] = {
-		/* sessions of this node were first: who waits for them in a circle is this process */
+		/* In a deadlock with local sessions, this process should detect it first, and be the one to abort */
 		{"deadlock_timeout", "10ms"},
 	};
 	WaitEventSet *set = NULL;

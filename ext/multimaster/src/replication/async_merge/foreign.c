@@ -1,38 +1,37 @@
 /*-------------------------------------------------------------------------
  *
  * foreign.c
- *		Foreign keys after a merge: rows that refer to what is not there.
+ *		Finds the foreign key violations that merging causes.
  *
- * This file finds them (F1, F4, F5), and passes them to violations.c.  Before version 1.6 of the
- * extension it also repairs them, as older nodes do:
+ * If one node deletes a row while another writes a row that references it, merging both changes leaves
+ * an orphan.  This file finds orphans (F1, F4, F5), and passes them to violations.c.
  *
- * One node deletes a row while another one writes a row that refers to it.  Both are merged,
- * and whoever merges the second one does what the constraint says for a deletion: the row
- * that refers is deleted (CASCADE), or refers to nothing (SET NULL), or to the default.
- * Where the constraint forbids the deletion, the deleted row comes back.  If what it says
- * cannot be done, the row that refers is deleted.  One without a key can be neither changed
- * nor deleted: for it the deleted row comes back in any case, if it can.
+ * Before version 1.6 of the extension, it also repairs them, as older nodes do.  The node that merges
+ * the second change applies the constraint's ON DELETE action: it deletes the orphan, or sets its
+ * reference to null or the default.  If the constraint forbids the deletion, the deleted parent is
+ * restored.  If the action fails, the orphan is deleted.  An orphan in a table without a key can be
+ * neither updated nor deleted, so its parent is always restored if possible.
  *
- * F1. It is looked for from both sides: the parents of rows that were written, and rows that
- *	   refer to what was deleted.
- * F2. What is done is done by SQL statements of this node, and travels as such.  Several nodes
- *	   may do the same, which does no harm if they do it at once.
- * F3. No trigger fires; what follows from a deletion is looked for in the same way.
- * F4. Whoever writes a row that refers to another one locks that one, here as everywhere.  So
- *	   a session of this node is met by one side or the other.
- * F5. What one server allows is no conflict.  So nothing is looked at that PostgreSQL did not
- *	   check at the origin: a reference that has not changed, tables that inherit, rows written
- *	   with the triggers off.  Under a constraint that is NOT VALID a row may never have had
- *	   its parent; there only deletions are looked at, which the row's origin merges, too.
- *	   Nor is a parent missed in a local table: it is at the origin.
- * F6. It ends: first rows only come back, then they are only deleted or set, and no reference
- *	   is set twice.
- * F7. It ends among the nodes, too.  A row comes back with all that it needs to stay, or the
- *	   attempt is taken back.  And all that is done travels as one entry, so that nobody mends a
- *	   state in between.
- * F8. A repair is newer than all that was written since the conflict, and would replace it.  So
- *	   a node that is behind first looks whether the others' repair follows (entries.c, E4).
- *	   One that is joining leaves it to them: it has no rows of its own, and no readers.
+ * F1. We check from both sides: the parents of rows that were written, and the children of rows that
+ *	   were deleted.
+ * F2. Repairs are SQL statements of this node, and are replicated like its other changes.  Several
+ *	   nodes may make the same repair, which is harmless if they do so at about the same time.
+ * F3. Repairs fire no triggers.  We queue the rows that they change for the same checks instead.
+ * F4. Any writer of a child row locks its parent, and so does the merge.  So a concurrent local session
+ *	   is detected from one side or the other.
+ * F5. A state that a single server allows is not a conflict.  So we check nothing that PostgreSQL did
+ *	   not check on the origin: unchanged references, inheritance children, and rows written with
+ *	   triggers disabled.  Under a NOT VALID constraint, a row may never have had a parent, so we check
+ *	   only deletions, which the child's origin merges too.  A parent in a table that is not replicated
+ *	   does not count as missing, since it exists on the origin.
+ * F6. A repair terminates.  Its first phase only restores rows, its second only deletes rows or sets
+ *	   references, and no reference is set twice.
+ * F7. Repairs terminate across nodes too.  A parent is restored together with everything that it needs
+ *	   to remain valid, or the attempt is rolled back.  The whole repair is replicated as one entry, so
+ *	   no node tries to repair an intermediate state.
+ * F8. A repair is newer than everything written since the conflict, and would overwrite it.  So a node
+ *	   that is behind first looks ahead for another node's repair (E4 in entries.c).  A joining node
+ *	   leaves repairs to the others, since it has no changes of its own and no readers.
  *
  *-------------------------------------------------------------------------
  */
@@ -54,9 +53,12 @@
 
 #include "reference.h"
 
-/* ---- references that are to be looked at ---- */
+/* ---- queues of references to check ---- */
 
-/* In a temporary file beyond work_mem: an entry may have any number of rows */
+/*
+ * A queue of MtmReferences.  It spills to disk beyond work_mem, since an entry can have any number of
+ * rows.
+ */
 typedef struct Queue
 {
 	MemoryContext context;
@@ -70,11 +72,11 @@ enum
 	QUEUE_CONSTRAINT, QUEUE_CAUSE, QUEUE_VALUES, QUEUE_RELATION, QUEUE_TID, QUEUE_COLUMNS
 };
 
-/* NULL: none yet */
-static Queue *touched = NULL;	/* by the entry that is merged */
-static Queue *broken = NULL;	/* by the entries of this transaction */
+/* Each queue is NULL until it is needed */
+static Queue *touched = NULL;	/* references to check for the current entry */
+static Queue *broken = NULL;	/* violations found in this transaction */
 
-/* To be ended in the same subtransaction */
+/* Creates a queue, which must be ended in the same subtransaction */
 static Queue *
 queue_begin(void)
 {
@@ -121,7 +123,7 @@ queue_put(Queue *queue, const MtmReference *ref)
 		char	   *end;
 
 		get_typlenbyval(ref->params.types[i], &len, &by_value);
-		/* the entry may go on to empty the table, with what it has out of line */
+		/* Detoast now, since the entry may go on to truncate the table and its TOAST data */
 		if (len == -1)
 			value = PointerGetDatum(PG_DETOAST_DATUM_PACKED(value));
 		bytes = repalloc(bytes, size + datumEstimateSpace(value, false, by_value, len));
@@ -140,7 +142,7 @@ queue_put(Queue *queue, const MtmReference *ref)
 	queue->length++;
 }
 
-/* The oldest; there must be one.  Returns false if DDL has dropped its constraint. */
+/* Removes the oldest reference from a nonempty queue.  Returns false if DDL has dropped its constraint. */
 static bool
 queue_take(Queue *queue, MtmReference *ref)
 {
@@ -168,9 +170,12 @@ queue_take(Queue *queue, MtmReference *ref)
 	return true;
 }
 
-/* ---- a row's references ---- */
+/* ---- queueing the references of a changed row ---- */
 
-/* Those in which the table is the parent, or the child, and that PostgreSQL checks (F5) */
+/*
+ * Returns the foreign keys that PostgreSQL enforces (F5), and in which the table is the parent (for
+ * MTM_PARENT_GONE) or else the child.
+ */
 List *
 mtm_foreign_constraints(Relation rel, MtmReferenceCause cause)
 {
@@ -187,7 +192,10 @@ mtm_foreign_constraints(Relation rel, MtmReferenceCause cause)
 	return constraints;
 }
 
-/* False: a value is null, or all are as in the row's other version, which may be NULL (F5) */
+/*
+ * Reads the key values from the row into *ref.  Returns false if no check is needed (F5), because a
+ * value is null, or all are the same in "other".  That is the row's other version, or NULL.
+ */
 static bool
 read_values(MtmReference *ref, TupleTableSlot *row, TupleTableSlot *other)
 {
@@ -207,7 +215,7 @@ read_values(MtmReference *ref, TupleTableSlot *row, TupleTableSlot *other)
 	return !same;
 }
 
-/* F5 */
+/* F5: under a NOT VALID constraint, we do not check the parent of a written row */
 static bool
 was_checked(const MtmReference *ref)
 {
@@ -221,7 +229,7 @@ note_merged(Relation rel, MtmReferenceCause cause, TupleTableSlot *row, TupleTab
 	List	   *constraints;
 	ListCell   *lc;
 
-	/* F8 */
+	/* F8: a joining node leaves repairs to the others */
 	if (mtm_shared->member[mtm_shared->my_id].kind == RAFT_LEARNER)
 		return;
 	old = MemoryContextSwitchTo(mtm_change_context);
@@ -274,7 +282,10 @@ is_set_by(const MtmForeignKey *key, const char *column)
 	return false;
 }
 
-/* F3.  setter, unless NULL: only the columns that it sets have changed */
+/*
+ * F3: queues the checks for a row that a repair has changed.  If "setter" is not NULL, only the columns
+ * that its ON DELETE action sets have changed.
+ */
 static void
 note_own(Queue *queue, MtmReferenceCause cause, const MtmFoundRow *row, const MtmForeignKey *setter)
 {
@@ -290,7 +301,7 @@ note_own(Queue *queue, MtmReferenceCause cause, const MtmFoundRow *row, const Mt
 		mtm_reference_init(&ref, lfirst_oid(lc), cause);
 		for (int i = 0; i < ref.params.n && !isnull; i++)
 		{
-			/* by name: a partition may have its columns in another order */
+			/* Look the column up by name, since a partition may have its columns in a different order */
 			const char *column = get_attname(row->relid, ref.columns[i], false);
 
 			ref.params.values[i] = GetAttributeByName(row->values, column, &isnull);
@@ -302,7 +313,7 @@ note_own(Queue *queue, MtmReferenceCause cause, const MtmFoundRow *row, const Mt
 	relation_close(rel, NoLock);
 }
 
-/* ---- what is done ---- */
+/* ---- checking and repairing ---- */
 
 static MemoryContext
 make_scratch(void)
@@ -310,13 +321,16 @@ make_scratch(void)
 	return AllocSetContextCreate(CurrentMemoryContext, "multimaster references", ALLOCSET_DEFAULT_SIZES);
 }
 
-/* F4.  Entries may have changed either side since; first what is nearly always the answer */
+/*
+ * Does the reference have children but no parent?  Later entries may have changed either side, so we
+ * check both, beginning with the test that usually rules it out.  A parent that exists is locked (F4).
+ */
 static bool
 has_orphans(const MtmReference *ref)
 {
 	if (ref->cause == MTM_PARENT_GONE)
 		return mtm_reference_has_children(ref) && !mtm_reference_lock_parent(ref);
-	/* F5 */
+	/* F5: a parent in a table that is not replicated does not count as missing */
 	return !mtm_reference_lock_parent(ref) && mtm_relation_is_replicated(ref->key.parent) && mtm_reference_has_children(ref);
 }
 
@@ -327,7 +341,10 @@ needs_parent(const MtmForeignKey *key)
 		!mtm_rows_can_change(key->child);
 }
 
-/* False: it could not be set, and nothing else is allowed */
+/*
+ * Applies the ON DELETE action to one orphan, and deletes it if its reference cannot be set.  With
+ * only_set, returns false instead of deleting it.
+ */
 static bool
 settle_orphan(Queue *queue, const MtmReference *ref, const MtmFoundRow *orphan, bool only_set)
 {
@@ -346,7 +363,7 @@ settle_orphan(Queue *queue, const MtmReference *ref, const MtmFoundRow *orphan, 
 	relation_close(rel, NoLock);
 	if (set != NULL)
 	{
-		/* the default may be missing, too, and others may refer to the columns that were set */
+		/* The default may have no parent either, and other rows may reference the columns just set */
 		note_own(queue, MTM_CHILD_SET, set, key);
 		note_own(queue, MTM_PARENT_GONE, orphan, key);
 	}
@@ -358,7 +375,7 @@ settle_orphan(Queue *queue, const MtmReference *ref, const MtmFoundRow *orphan, 
 	return true;
 }
 
-/* The second step of F6; returns as settle_orphan() */
+/* F6, second phase: handles all orphans in the queue.  Returns false if settle_orphan() does. */
 static bool
 settle_orphans(Queue *queue, bool only_set)
 {
@@ -375,7 +392,7 @@ settle_orphans(Queue *queue, bool only_set)
 		MemoryContextReset(of_reference);
 		MemoryContextSwitchTo(of_reference);
 		orphans = queue_take(queue, &ref) && has_orphans(&ref) ? mtm_reference_lock_children(&ref) : NIL;
-		/* a session may have inserted the parent meanwhile, and children of its own */
+		/* Recheck, since a session may meanwhile have inserted the parent, and children of its own */
 		if (orphans == NIL || mtm_reference_lock_parent(&ref))
 			continue;
 		MemoryContextSwitchTo(of_row);
@@ -392,8 +409,8 @@ settle_orphans(Queue *queue, bool only_set)
 }
 
 /*
- * The first step of F6: leaves the references whose parent does not come back.  One that does
- * may be what another has lacked, so the rest is looked at again.
+ * F6, first phase: restores deleted parents, and leaves the remaining violations in the queue.  A
+ * restored row may be the parent that another reference lacks, so we repeat until nothing changes.
  */
 static void
 restore_parents(Queue *queue, bool (*restore) (Queue *, const MtmReference *))
@@ -422,7 +439,7 @@ restore_parents(Queue *queue, bool (*restore) (Queue *, const MtmReference *))
 	MemoryContextDelete(of_reference);
 }
 
-/* What it refers to itself is added to the queue */
+/* Restores one parent, and queues its own references.  Returns true if the parent now exists. */
 static bool
 restore_one(Queue *queue, const MtmReference *ref)
 {
@@ -430,11 +447,14 @@ restore_one(Queue *queue, const MtmReference *ref)
 
 	if (parent != NULL)
 		note_own(queue, MTM_CHILD_WRITTEN, parent, NULL);
-	/* what was in its way may be the very row, from a session that was waited for */
+	/* Check even after a failure: we may have conflicted with a session that inserted this very parent */
 	return mtm_reference_lock_parent(ref);
 }
 
-/* F7.  An error ends the whole transaction, and this subtransaction with it */
+/*
+ * F7: restores a parent with all that it needs, or rolls back.  We need not catch errors, since they
+ * abort the whole transaction, including this subtransaction.
+ */
 static bool
 restore_all_or_none(Queue *unused, const MtmReference *ref)
 {
@@ -487,7 +507,10 @@ report_orphans(MtmReference *ref, const MtmMergeEntry *entry)
 	}
 }
 
-/* Ends the queue; its references that have orphans are reported, or added to broken.  entry may be NULL. */
+/*
+ * Checks all references in the queue, and frees it.  Violations are reported to violations.c if the
+ * entry resolves them that way, and otherwise added to "broken".  entry may be NULL.
+ */
 static void
 find_orphans_in_queue(Queue **from, const MtmMergeEntry *entry)
 {
@@ -535,7 +558,7 @@ mtm_foreign_prepare(void)
 		touched = queue_begin();
 }
 
-/* F5: not later, for the next entry may write without checks */
+/* F5: check after each entry, since the next one may write rows that its origin did not check */
 void
 mtm_foreign_check(const MtmMergeEntry *entry)
 {
@@ -558,7 +581,7 @@ mtm_foreign_repair(void)
 		return;
 	PushActiveSnapshot(GetLatestSnapshot());
 	mtm_own_rights_begin(&rights);
-	/* force.c, O3 */
+	/* After a skipped change, a repair could delete correct rows on all nodes (O3 in force.c) */
 	if (mtm_differences_have_skipped())
 		mtm_difference_keep(MTM_DIFFERENCE_SKIPPED, NULL, NULL, NULL,
 							"a foreign key violation was not resolved, because a skipped change may have caused it");
@@ -568,7 +591,7 @@ mtm_foreign_repair(void)
 		(void) settle_orphans(broken, false);
 	}
 	queue_end(&broken);
-	/* F2, F7 */
+	/* F2, F7: replicate the whole repair as one entry */
 	if (!mtm_writeset_is_empty())
 		mtm_journal_write_own(MTM_JOURNAL_PLAIN);
 	mtm_own_rights_end(&rights);

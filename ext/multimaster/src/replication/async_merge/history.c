@@ -1,9 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * history.c
- *		mtm.conflict_history: changes that lost against others which did not know them.
+ *		Records the changes that lost a conflict in mtm.conflict_history, and optionally in the server
+ *		log.
  *
- * Written with the merge, so that it tells what has happened.
+ * The table is written in the merging transaction, so it shows only resolutions that were committed.
  *
  *-------------------------------------------------------------------------
  */
@@ -46,10 +47,10 @@ typedef struct ConflictRecord
 	bool		remote_wins;
 	int			origin;
 	TimestampTz time;
-	Datum		remote;			/* rows, as datums; 0: none */
+	Datum		remote;			/* the two rows as composite datums, or 0 */
 	Datum		local;
 	merge_version local_version;
-	const char *resolution;		/* NULL: it follows from remote_wins */
+	const char *resolution;		/* NULL to derive it from remote_wins */
 } ConflictRecord;
 
 static const char *
@@ -60,7 +61,7 @@ resolution_of(const ConflictRecord *lost)
 
 /* ---- the server log ---- */
 
-/* Each a list with commas around every name; "": all of them */
+/* Which conflicts to log.  Each list has the form ",a,b,"; an empty string selects all. */
 static struct
 {
 	bool		on;
@@ -119,7 +120,7 @@ tell_log(const NameData *nspname, const NameData *relname, const ConflictRecord 
 
 /* ---- rows as json ---- */
 
-/* Each value as its text */
+/* Converts a row to a JSON object whose values are the columns' text representations */
 static Datum
 json_of_texts(TupleDesc desc, Datum row)
 {
@@ -154,7 +155,10 @@ json_of_texts(TupleDesc desc, Datum row)
 	return CStringGetTextDatum(json.data);
 }
 
-/* 0: a cast has failed.  What is wrong with the server will show in the next step, too */
+/*
+ * Calls row_to_json(), and returns 0 if that fails, normally in a user-defined cast.  It is safe to
+ * ignore the error, since a problem of the server itself will recur in the next step.
+ */
 static Datum
 json_by_casts(Datum row)
 {
@@ -171,7 +175,7 @@ json_by_casts(Datum row)
 	}
 	PG_CATCH();
 	{
-		/* as PL/pgSQL's WHEN OTHERS */
+		/* Like WHEN OTHERS in PL/pgSQL, do not catch a query cancel */
 		if (geterrcode() == ERRCODE_QUERY_CANCELED)
 			PG_RE_THROW();
 		MemoryContextSwitchTo(context);
@@ -184,7 +188,7 @@ json_by_casts(Datum row)
 	return json;
 }
 
-/* Only types that are not built in can have a cast */
+/* Could row_to_json() call a cast?  It does so only for types that are not built in. */
 static bool
 may_have_casts(TupleDesc desc)
 {
@@ -197,8 +201,9 @@ may_have_casts(TupleDesc desc)
 }
 
 /*
- * As the table's owner: a type's cast to json is a function of its owner's.  The origin has not
- * called it, so it may fail for a row that must be merged all the same.
+ * Converts a row to JSON.  We run as the table's owner, because a cast to json is user-defined code.
+ * The origin never called that cast, so it may fail for a row that must still be merged; we then fall
+ * back to the text representation.
  */
 static Datum
 as_json(Relation rel, Datum row)
@@ -216,7 +221,10 @@ as_json(Relation rel, Datum row)
 	return json;
 }
 
-/* For mtm.restore_row(): row_to_json() loses array bounds, JSON nulls and whatever a cast leaves out */
+/*
+ * Converts a row without loss, for mtm.restore_row().  row_to_json() would lose array bounds, JSON
+ * nulls and whatever a cast omits.
+ */
 static Datum
 as_exact_json(Relation rel, Datum row)
 {
@@ -227,7 +235,7 @@ as_exact_json(Relation rel, Datum row)
 	return json;
 }
 
-/* ---- the table ---- */
+/* ---- writing mtm.conflict_history ---- */
 
 #define INSERT_LINE \
 	"INSERT INTO mtm.conflict_history (origin, remote_time, conflict_type, resolution, nspname, relname," \
@@ -294,7 +302,7 @@ mtm_conflict_note(MtmTable *table, int conflict, const MtmMergeEntry *entry, boo
 
 	if (conflict == MERGE_NONE || conflict_name[conflict] == NULL)
 		return;
-	/* the caller's memory lasts as long as the table is open */
+	/* Use the per-change context, since the caller's is not reset until the table is closed */
 	old = MemoryContextSwitchTo(mtm_change_context);
 	lost.remote = remote != NULL ? ExecFetchSlotHeapTupleDatum(remote) : 0;
 	lost.local = local != NULL ? ExecFetchSlotHeapTupleDatum(local) : 0;

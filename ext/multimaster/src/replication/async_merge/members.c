@@ -1,8 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * members.c
- *		Who belongs to an asynchronous cluster: the table mtm.members, and what others
- *		see of it in shared memory.
+ *		Publishes the members of an asynchronous cluster, from mtm.members, in shared memory.
  *
  *-------------------------------------------------------------------------
  */
@@ -50,7 +49,7 @@ publish(const MtmMember *members, int n, uint32 parted)
 	LWLockRelease(s->status_lock);
 }
 
-/* For the status page, which reads no table */
+/* Copies the members' names to shared memory for the status page, which cannot read tables */
 static void
 publish_names(void)
 {
@@ -88,12 +87,12 @@ mtm_members_load(MtmMember *members)
 	publish_names();
 	CommitTransactionCommand();
 	publish(members, n, parted);
-	/* it may serve now */
+	/* Wake the worker, since this node may have become active and can now accept clients */
 	mtm_wake_worker();
 	return n;
 }
 
-/* Read by the exchange process alone */
+/* Last value of members_changed that the exchange process has seen */
 static uint32 seen = 0;
 
 bool

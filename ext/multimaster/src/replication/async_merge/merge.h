@@ -1,26 +1,27 @@
 /*-------------------------------------------------------------------------
  *
  * merge.h
- *		What the other nodes of an asynchronous cluster wrote is fetched and merged.
+ *		Fetches the changes of the other nodes of an asynchronous cluster, and merges them into local
+ *		tables.
  *
- *	 exchange.c		one process, with a connection to each of the others
- *	 timeline_check.c		has a node been set back to an earlier time?
- *	 entries.c		what it gets: entries of journals, in transactions of this node
- *	 rows.c			one row: which change stays
- *	 combine.c		... by column, and with delta columns
- *	 generated.c	... and the generated columns of such a row
- *	 truncate.c		TRUNCATE
- *	 foreign.c		rows that refer to what is not there
- *	 reference.c	... the statements that find and change them
- *	 own_sql.c		... and how those are run
- *	 unique.c		two rows with the same value of a unique key
- *	 resolution.h	the files that repair unique and foreign keys
- *	 history.c		what has lost: mtm.conflict_history
- *	 ddl_outcome.c		statements that change definitions: what became of them?
- *	 resume.c		the request to get past an entry that keeps failing
- *	 force.c		... and what is left out for that
- *	 members.c		who belongs to the cluster: mtm.members
- *	 status.c		how far it is
+ *	 exchange.c			the exchange process, which has a connection to each other node
+ *	 timeline_check.c	detects a node that was restored from an older copy
+ *	 entries.c			applies journal entries in local transactions
+ *	 rows.c				applies one row change, resolving conflicts
+ *	 combine.c			column-level merge and delta columns
+ *	 generated.c		recomputes the generated columns of a combined row
+ *	 truncate.c			applies TRUNCATE
+ *	 foreign.c			finds foreign key violations
+ *	 reference.c		the SQL statements that find and change the rows involved
+ *	 own_sql.c			runs those statements
+ *	 unique.c			finds unique key violations
+ *	 resolution.h		lists the files that repair both kinds of violation
+ *	 history.c			records conflicts in mtm.conflict_history
+ *	 ddl_outcome.c		tests the DDL of other nodes, and resolves DDL whose outcome is unknown
+ *	 resume.c			the administrator's request to get past an entry that keeps failing
+ *	 force.c			merges such an entry, omitting what fails
+ *	 members.c			publishes mtm.members in shared memory
+ *	 status.c			reports replication progress
  *
  *-------------------------------------------------------------------------
  */
@@ -29,32 +30,33 @@
 
 #include "async/journal/journal.h"
 
-/* In _PG_init(): settings */
+/* Defines the settings and requests shared memory.  Called from _PG_init(). */
 extern void mtm_merge_init(void);
-/* The applier's process, in an asynchronous cluster; until the node leaves it */
+/* Main loop of the applier in an asynchronous cluster.  Returns when this server is no longer a node. */
 extern void mtm_exchange(void);
 
 typedef struct MtmResumeResult
 {
 	bool		was_stopped;
-	uint64		without_triggers;	/* rows added to mtm.differences, of either kind */
+	uint64		without_triggers;	/* these two count the rows of each kind added to mtm.differences */
 	uint64		skipped;
 	char		error[MTM_REASON_MAX];	/* why it is still stopped, or empty */
 } MtmResumeResult;
 
-/* Retries a stopped merge and waits for the result.  force: what fails again may be left out. */
+/* Retries a stopped merge and waits for the result.  With "force", changes that fail again may be skipped. */
 extern void mtm_merge_resume(bool force, MtmResumeResult *result);
 
 typedef struct MtmExchangePeer
 {
-	TimestampTz answered_at;	/* 0: not since this server started */
-	int64		excess_skew_us; /* how far its clock is ahead; 0 within multimaster.clock_skew_warning */
+	TimestampTz answered_at;	/* time of its last answer, or 0 if none since startup */
+	int64		excess_skew_us; /* how far its clock is ahead, or 0 if within multimaster.clock_skew_warning */
 } MtmExchangePeer;
 
+/* Returns the status of our link to that node */
 extern MtmExchangePeer mtm_exchange_peer(int id);
-/* The largest, to those that were heard */
+/* Returns the largest clock skew between this node and any node that has answered */
 extern int64 mtm_clock_skew_us(void);
-/* How it is with the other nodes, and what to do about it; see mtm.status() */
+/* Returns the text for mtm.status() that describes replication with the other nodes, with any advice */
 extern const char *mtm_exchange_sentence(void);
 
 #endif							/* MTM_MERGE_H */

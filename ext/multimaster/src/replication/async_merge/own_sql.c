@@ -1,10 +1,10 @@
 /*-------------------------------------------------------------------------
  *
  * own_sql.c
- *		Statements on users' tables that a merge runs by itself.
+ *		Runs the SQL statements with which the merge checks and repairs user tables.
  *
- * They run as the table's owner, whose index expressions, domains and the like they may
- * call.  What they change enters the write set, as a session's changes do.
+ * They run as the table's owner, because they may call user-defined code such as index expressions and
+ * domain constraints.  Their changes are captured in the write set, like those of a client.
  *
  *-------------------------------------------------------------------------
  */
@@ -56,6 +56,7 @@ mtm_own_sql_read(Oid table, const char *query, const MtmParameters *params, List
 	return processed;
 }
 
+/* Runs a statement with capture enabled, which is normally off in the applier */
 static uint64
 run_captured(Oid table, const char *query, const MtmParameters *params, List **rows)
 {
@@ -75,8 +76,8 @@ run_captured(Oid table, const char *query, const MtmParameters *params, List **r
 }
 
 /*
- * Is it about the moment, or this server?  Any other error would come again until definitions
- * change, and they cannot while the merge stands still.
+ * Is this error transient, or specific to this server, so that the merge should retry?  Any other error
+ * would recur until DDL fixes its cause, and DDL cannot run while the merge is stopped.
  */
 static bool
 may_pass(int sqlerrcode)

@@ -1,7 +1,8 @@
 /*-------------------------------------------------------------------------
  *
  * reference.c
- *		The statements that find and change the rows with one value of a foreign key.
+ *		Builds and runs the SQL statements that find and repair the rows with one value of a foreign
+ *		key.
  *
  *-------------------------------------------------------------------------
  */
@@ -57,7 +58,7 @@ mtm_reference_init(MtmReference *ref, Oid constraint, MtmReferenceCause cause)
 		ref->params.types[i] = get_atttype(of_parent ? ref->key.parent : ref->key.child, ref->columns[i]);
 }
 
-/* ---- parts of statements; the table is called x ---- */
+/* ---- fragments of SQL, in which the table has the alias x ---- */
 
 static char *
 table_name(Oid relid)
@@ -65,14 +66,14 @@ table_name(Oid relid)
 	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(relid)), get_rel_name(relid));
 }
 
-/* The rows for which the constraint holds */
+/* Returns a FROM item for the rows that a constraint covers: partitions, but not inheritance children */
 static char *
 rows_of(Oid relid)
 {
 	return psprintf("%s%s x", get_rel_relkind(relid) == RELKIND_PARTITIONED_TABLE ? "" : "ONLY ", table_name(relid));
 }
 
-/* An MtmFoundRow */
+/* Returns the target list from which own_sql.c builds an MtmFoundRow */
 static char *
 found_row(Oid relid)
 {
@@ -85,7 +86,7 @@ column_name(Oid relid, AttrNumber attnum)
 	return quote_identifier(get_attname(relid, attnum, false));
 }
 
-/* "x.a OPERATOR(=) $1 AND ..." */
+/* Returns "x.a OPERATOR(=) $1 AND ...", for the parent's or the child's columns */
 static char *
 condition(const MtmReference *ref, bool of_parent)
 {
@@ -111,7 +112,7 @@ condition(const MtmReference *ref, bool of_parent)
 	return text.data;
 }
 
-/* ---- rows that are there ---- */
+/* ---- finding and changing existing rows ---- */
 
 bool
 mtm_reference_has_children(const MtmReference *ref)
@@ -175,17 +176,20 @@ mtm_reference_set_child(const MtmReference *ref, const MtmFoundRow *child)
 
 /* ---- finding the deleted parent ---- */
 
-/* Equal numbers may differ from their point on, and a row's text doubles the other two */
+/*
+ * Characters at which we cut off a key value's text.  Equal numerics can differ from the decimal point
+ * on, and record_out() doubles quotes and backslashes.
+ */
 #define WORD_ENDS	".\"\\"
 
 typedef struct Search
 {
 	const MtmReference *ref;
 	Oid			table;			/* the parent, or a partition of it */
-	List	   *words;			/* values of the row's text begin with these */
+	List	   *words;			/* prefixes of the key values, which a matching row's text must contain */
 } Search;
 
-/* Do equal values have the same text, up to one of WORD_ENDS? */
+/* Do equal values of this type have the same text, up to the first of WORD_ENDS? */
 static bool
 has_one_text(Oid type)
 {
@@ -231,6 +235,7 @@ words_of(const MtmReference *ref)
 	return words;
 }
 
+/* Does the row's text have a field that consists of this word, up to the first of WORD_ENDS? */
 static bool
 has_word(const char *row, const char *word)
 {
@@ -242,7 +247,10 @@ has_word(const char *row, const char *word)
 	return false;
 }
 
-/* The words only spare most rows the statement, which takes a hundred times as long */
+/*
+ * Is this deleted row the missing parent?  The text search is only a filter, which saves most rows the
+ * SQL comparison that takes a hundred times as long.
+ */
 static bool
 is_wanted(const char *row, void *arg)
 {
@@ -259,13 +267,13 @@ is_wanted(const char *row, void *arg)
 	params = search->ref->params;
 	params.types[params.n] = TEXTOID;
 	params.values[params.n++] = CStringGetTextDatum(row);
-	/* the names of the columns are the same in all partitions */
+	/* The parent's column names are valid for any of its partitions too */
 	query = psprintf("SELECT FROM (SELECT ($%d::%s).*) x WHERE %s", params.n, table_name(search->table), condition(search->ref, true));
-	/* a domain's constraint that is NOT VALID may be against reading it */
+	/* Parsing the row can fail, for example on a domain constraint that is NOT VALID */
 	return mtm_own_sql_try(search->table, query, &params, NULL, NULL) > 0;
 }
 
-/* ---- inserting it again ---- */
+/* ---- restoring the deleted parent ---- */
 
 static bool
 is_referred_to(const MtmForeignKey *key, const char *column)
@@ -280,7 +288,10 @@ is_referred_to(const MtmForeignKey *key, const char *column)
 	return false;
 }
 
-/* The columns of a unique index that was in the way, as NULL; false: no more of them may be */
+/*
+ * After a violation of the given unique index, marks its columns to be inserted as NULL, if they are
+ * nullable and not referenced by the foreign key.  Returns false if no further column qualifies.
+ */
 static bool
 leave_out(const MtmForeignKey *key, Relation rel, const char *index_name, bool *null_column)
 {
@@ -303,7 +314,7 @@ leave_out(const MtmForeignKey *key, Relation rel, const char *index_name, bool *
 	return any;
 }
 
-/* Of the row whose text is $1 */
+/* Returns an INSERT statement for the row whose text is $1 */
 static char *
 insertion(Relation rel, const bool *null_column)
 {
@@ -355,7 +366,7 @@ mtm_reference_restore_parent(const MtmReference *ref)
 	Search		search = {.ref = ref,.words = words_of(ref)};
 	MtmFoundRow *restored = NULL;
 
-	/* as the row was written: money would be read as another amount */
+	/* Parse the row under the settings with which it was saved, or a money value could change */
 	int			settings = mtm_text_settings_begin();
 
 	for (int i = 0; i < list_length(tables) && restored == NULL; i++)

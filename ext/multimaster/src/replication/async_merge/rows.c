@@ -1,22 +1,23 @@
 /*-------------------------------------------------------------------------
  *
  * rows.c
- *		One change of another node: does it stay, and what does it replace?
+ *		Applies one row change from another node, and resolves its conflicts by the rules of core/merge.
  *
- * M1. The row is looked up, then its version is read, then it is written.  The write fails
- *	   if somebody has changed the row since it was looked up, and all is done again.  If
- *	   nothing is to be written, the version that was read can only have become newer, and
- *	   the answer is the same.
- * M2. A row that is not there has no lock, and a session of this node may use its key at the
- *	   same time.  So when the change is done, confirm_absent() looks again; if a session
- *	   did, all is taken back and the entry is merged anew.
- * M3. What loses goes into the history.
- * M4. So a merge that has waited for a session ends like one that came after it.
- * M5. A row that has a key and no version is not judged.  It comes with a statement that has
- *	   emptied the table, while nobody else writes (ddl/row_source.c).
- * M6. A repair is not judged either: all nodes had merged everything before it, and stay closed
- *	   to writers until they have it.  Their versions of the key may disagree like their rows,
- *	   so it begins a new life of the key on every node, even if it leaves no row.
+ * M1. We look up the row, then read its version, and then write it.  The write fails if the row has
+ *	   changed since the lookup, and we start over.  If the incoming change loses, there is no write to
+ *	   fail, but the local version can only have become newer, so the decision stands.
+ * M2. A missing row cannot be locked, so a local session may insert its key concurrently.  After
+ *	   applying the change, confirm_absent() therefore checks again.  If a session did, we abort and
+ *	   retry the entry.
+ * M3. The losing side of a conflict is recorded in mtm.conflict_history.
+ * M4. By M1 and M2, a merge that had to wait for a session has the same result as one that ran after
+ *	   it.
+ * M5. A row that has a key but no version is inserted without conflict checks.  It comes with DDL that
+ *	   has emptied the table, while other writes are blocked (commands/ddl/row_source.c).
+ * M6. An administrator's repair (MTM_CHANGE_REPAIR) is not checked either.  All nodes had merged
+ *	   everything before it, and block writes until they have applied it.  Their versions of the key may
+ *	   differ just as their rows do, so it begins a new incarnation of the key on every node, even if it
+ *	   leaves no row.
  *
  *-------------------------------------------------------------------------
  */
@@ -41,7 +42,7 @@ mtm_merge_refresh_snapshot(MtmTable *table)
 	table->estate->es_output_cid = GetCurrentCommandId(true);
 }
 
-/* The columns by which a deleted row is known */
+/* Builds a row from the key values that a change carries, as for a DELETE.  Other columns are null. */
 static TupleTableSlot *
 key_of(MtmTable *table, MtmTableLink *link, const MtmChangeValue *values)
 {
@@ -72,7 +73,7 @@ operation(const MtmChange *change)
 		change->kind == MTM_CHANGE_UPDATE ? MERGE_OP_UPDATE : MERGE_OP_DELETE;
 }
 
-/* Foreign keys may refer to other values than the key, and these have changed */
+/* Did the update change a unique key, other than the replica identity, that a foreign key references? */
 static bool
 was_referred_to(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *slot)
 {
@@ -84,7 +85,11 @@ was_referred_to(const MtmRelation *rel, TupleTableSlot *old, TupleTableSlot *slo
 	return false;
 }
 
-/* A row that was deleted or moved away here comes back if the origin has given it another key */
+/*
+ * Records a conflict when a row that was deleted or given another key here reappears, because the
+ * origin changed its key.  Such an update arrives as a DELETE and an INSERT, so we keep state between
+ * calls.
+ */
 static void
 note_revival(const MtmMergeTarget *e, TupleTableSlot *slot, bool taken)
 {
@@ -95,7 +100,7 @@ note_revival(const MtmMergeTarget *e, TupleTableSlot *slot, bool taken)
 	moved_by = e->change->moved && !taken && !e->entry->is_repair ? e->entry->version : 0;
 }
 
-/* What conflict resolution may need later.  slot is NULL for a deletion. */
+/* Saves the row images that a later repair of constraints may need.  slot is NULL for a deletion. */
 static void
 keep_images(const MtmMergeTarget *e, TupleTableSlot *slot, struct merge_result result)
 {
@@ -119,7 +124,7 @@ keep_images(const MtmMergeTarget *e, TupleTableSlot *slot, struct merge_result r
 	MemoryContextSwitchTo(context);
 }
 
-/* Returns false if somebody else has changed the row meanwhile */
+/* Inserts the row, or updates "old".  Returns false if that was changed concurrently. */
 static bool
 write_row(MtmTable *table, MtmTableLink *link, TupleTableSlot *slot, TupleTableSlot *old)
 {
@@ -155,8 +160,11 @@ mtm_merge_write(const MtmMergeTarget *e, TupleTableSlot *slot)
 }
 
 /*
- * M2.  An insertion has waited for whoever was writing the key, and failed if his row is there.
- * Without one, that is done here.  A row that he has deleted again shows only in the versions.
+ * M2: raises a serialization failure if a local session has inserted the key since our lookup.
+ *
+ * If we inserted a row, the unique index has already made us wait for such a session, and fail if its
+ * row exists.  Otherwise we do the same check here.  A row that the session has deleted again shows
+ * only in the row versions.
  */
 static void
 confirm_absent(MtmTable *table, TupleTableSlot *slot, bool inserted, const MtmRowKey *key, merge_version born)
@@ -175,7 +183,10 @@ confirm_absent(MtmTable *table, TupleTableSlot *slot, bool inserted, const MtmRo
 			 errmsg("a session of this node has inserted the same key meanwhile")));
 }
 
-/* Nobody changes such a row, and it comes once.  Only a unique key deletes it (unique.c) */
+/*
+ * Merges a change of a table without a key.  Its rows are never updated, and each arrives only once, so
+ * they need no versions.  They are deleted only to resolve a unique key conflict (unique.c).
+ */
 static void
 merge_without_key(MtmTable *table, MtmTableLink *link, const MtmChange *change, const MtmMergeEntry *entry)
 {
@@ -192,7 +203,11 @@ merge_without_key(MtmTable *table, MtmTableLink *link, const MtmChange *change, 
 		if (mtm_row_delete(table, &tid) == TM_Ok)
 		{
 			mtm_foreign_gone(table->rel, table->old_slot);
-			/* it may stand for insertions of which the sender knew nothing */
+
+			/*
+			 * Replicate the deletion again, since our row may represent inserts that the sender had not
+			 * seen.
+			 */
 			mtm_own_delete(table, table->old_slot);
 		}
 		return;
@@ -220,7 +235,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 		merge_without_key(table, link, change, entry);
 		return;
 	}
-	/* M5 */
+	/* M5: a row without a version needs no conflict check */
 	if (op == MERGE_OP_INSERT && change->life == 0)
 	{
 		mtm_row_insert(table, link, mtm_row_new(table, link, change, NULL));
@@ -256,7 +271,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 				mtm_conflict_note(table, result.conflict, entry, false, slot, old, before);
 			return;
 		}
-		/* While the slot still has the remote row.  Repeating this in a retry is harmless. */
+		/* Do this before mtm_combine() overwrites the remote row.  Repeating it in a retry is harmless. */
 		if (result.verdict == MERGE_KEEP)
 			keep_images(&encounter, slot, result);
 		combined = mtm_combine(&encounter, &result, slot);
@@ -291,7 +306,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 			unique = mtm_unique_settle(table, slot, old, entry);
 		if (unique == MTM_UNIQUE_LOST)
 		{
-			/* it was there for a moment */
+			/* The new row lost a unique key conflict.  Act as if it had been written, and then deleted. */
 			ItemPointerData tid;
 
 			if (old != NULL)
@@ -335,7 +350,7 @@ merge_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *ar
 	}
 }
 
-/* M6.  Delta columns are set like any others. */
+/* M6: applies an administrator's repair.  Delta columns are overwritten like any others. */
 static void
 repair_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *arg)
 {
@@ -353,7 +368,7 @@ repair_row(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *a
 	}
 }
 
-/* core/merge/resolve.h, S8 */
+/* Records which row was kept in place of a discarded duplicate (S8 in core/merge/resolve.h) */
 static void
 keep_survivor(MtmTable *table, MtmTableLink *link, const MtmChange *change, void *arg)
 {

@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * status.c
- *		How far the exchange with the other nodes is, for people to read; its settings.
+ *		Reports the progress of asynchronous replication, and defines its settings.
  *
  *-------------------------------------------------------------------------
  */
@@ -14,7 +14,7 @@
 
 #include "merge_private.h"
 
-/* A connected node that is behind by less than this keeps up */
+/* The status text mentions a connected node only if it lags by more than this */
 #define BEHIND_MS	5000
 
 int			mtm_conflict_history_days;
@@ -46,7 +46,10 @@ look(Exchange *e)
 	SpinLockRelease(&mtm_journal->mutex);
 }
 
-/* A node that crashed is a little ahead of its clock */
+/*
+ * Returns a version's time, but no later than now.  After a crash, versions run slightly ahead of the
+ * clock.
+ */
 static Datum
 time_of(merge_version version)
 {
@@ -54,7 +57,8 @@ time_of(merge_version version)
 }
 
 /*
- * Per other member: up to when what it wrote is here, and what was written here is there.
+ * Returns a row for each other member, with the times up to which we have merged its changes, and it
+ * has merged ours.
  */
 Datum
 mtm_stat_exchange(PG_FUNCTION_ARGS)

@@ -1,12 +1,13 @@
 /*-------------------------------------------------------------------------
  *
  * truncate.c
- *		TRUNCATE of another node: it ends all rows that were inserted before it.
+ *		Merges another node's TRUNCATE, which removes all rows that were inserted before it.
  *
- * As a rule that is all there are, and the table is emptied as a whole.  Else they are
- * deleted one by one: rows that were inserted since stay, and what its node did not know goes
- * into the history.  They are also deleted if a query keeps reading the table.  The TRUNCATE has not waited
- * for that query, and the changes of all other tables would wait behind it.
+ * Usually that is every row, and we truncate the table.  If the table has changes that the origin had
+ * not seen, we delete rows one by one instead: rows inserted after the TRUNCATE stay, and unseen
+ * changes that are lost go to mtm.conflict_history.  We also delete row by row if a query keeps reading
+ * the table.  The origin's TRUNCATE did not wait for that query, and if we did, the changes of all
+ * other tables would wait too.
  *
  *-------------------------------------------------------------------------
  */
@@ -31,8 +32,9 @@
 #define RETRY_MS	5
 
 /*
- * Has this node anything about the table that the other one may not have known?  With its lock,
- * and not with the entry's snapshot: whoever was waited for has committed since.
+ * Does the table have live rows with changes that the origin may not have seen?  The caller must hold
+ * the table lock.  We use a new snapshot rather than the entry's, to see the writers that we waited
+ * for.
  */
 static bool
 has_unseen_changes(Oid relid, const struct merge_seen *seen)
@@ -67,6 +69,7 @@ has_unseen_changes(Oid relid, const struct merge_seen *seen)
 	return found;
 }
 
+/* Deletes the rows that were inserted before the TRUNCATE, whose number is "truncated" */
 static void
 delete_older(MtmChangeRelation *name, Relation rel, merge_version truncated, const MtmMergeEntry *entry)
 {
@@ -80,7 +83,11 @@ delete_older(MtmChangeRelation *name, Relation rel, merge_version truncated, con
 		struct merge_row row;
 
 		CHECK_FOR_INTERRUPTS();
-		/* all nodes had the same rows, see mtm_truncate_needs_all(); or nobody can write any */
+
+		/*
+		 * Such a table has no row versions.  Either all nodes had the same rows (see
+		 * mtm_truncate_needs_all()), or the table cannot be written at all.
+		 */
 		if (mtm_relation(rel)->identity < 0 || mtm_relation(rel)->cannot_merge != NULL)
 		{
 			simple_table_tuple_delete(rel, &slot->tts_tid, GetActiveSnapshot());
@@ -102,7 +109,7 @@ delete_older(MtmChangeRelation *name, Relation rel, merge_version truncated, con
 			MemoryContextSwitchTo(old);
 			MemoryContextReset(of_row);
 		}
-		/* A row that stays may refer to it */
+		/* A row that survives the TRUNCATE may reference this one */
 		if (entry->resolves)
 			mtm_foreign_gone(rel, slot);
 		if (mtm_tuple_delete(rel, &slot->tts_tid, false) != TM_Ok)
@@ -113,7 +120,10 @@ delete_older(MtmChangeRelation *name, Relation rel, merge_version truncated, con
 	ExecDropSingleTupleTableSlot(slot);
 }
 
-/* Returns false if it is still being read at the deadline.  A queued request would block new readers. */
+/*
+ * Takes AccessExclusiveLock, or returns false if the table is still being read at the deadline.  We
+ * poll, because a queued lock request would block new readers.
+ */
 static bool
 exclude_readers(Oid relid, TimestampTz deadline)
 {
@@ -132,13 +142,13 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 	List	   *rels = NIL;
 	ListCell   *lc;
 	bool		news = false;
-	/* with DDL, it has locked its tables on all nodes */
+	/* A TRUNCATE in a DDL transaction has already locked its tables on all nodes */
 	const bool	agreed = mtm_journal->unsettled == entry->version;
 	const TimestampTz deadline = TimestampTzPlusMilliseconds(mtm_steady_time(), mtm_max_apply_delay);
 
 	mtm_rows_see_own_changes();
 	mtm_tables_close_all();
-	/* has_unseen_changes() reads the tables */
+	/* has_unseen_changes() reads the version tables, so write out our cached versions */
 	mtm_versions_flush(entry->generation);
 	for (int i = 0; i < change->n_truncate; i++)
 	{
@@ -152,7 +162,7 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 	foreach(lc, rels)
 	{
 		Relation	rel = lfirst(lc);
-		/* each table has had a number of its own at the origin, and this is the last one's */
+		/* The origin took one number for each table, and the change carries the last of them */
 		merge_version life = change->life - (merge_version) MERGE_STEP * (change->n_truncate - 1 - foreach_current_index(lc));
 		MtmRowKey	all;
 		struct merge_row marker;
@@ -162,7 +172,7 @@ mtm_merge_truncate(const MtmChange *change, const MtmMergeEntry *entry)
 			PushActiveSnapshot(GetLatestSnapshot());
 			delete_older(change->truncate[foreach_current_index(lc)], rel, life, entry);
 			PopActiveSnapshot();
-			/* an entry of release 1.4.1 or before may name the table again */
+			/* An entry from release 1.4.1 or earlier may list the same table twice */
 			CommandCounterIncrement();
 		}
 		else

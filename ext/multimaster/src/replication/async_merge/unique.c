@@ -1,24 +1,24 @@
 /*-------------------------------------------------------------------------
  *
  * unique.c
- *		A row arrives whose value of a unique key another row has.
+ *		Handles an incoming row that has the same unique key value as an existing row.
  *
- * Normally this file only finds the other row, and violations.c resolves the conflict later.  It is
- * settled at once in a table without a key, and before version 1.6 of the extension, as follows.
+ * Normally this file only finds the other row, and violations.c resolves the conflict later.  In a
+ * table without a key, and before version 1.6 of the extension, we resolve it at once, as follows.
  *
- * The row with the lower key stays, the other one is deleted: as by a client of this
- * node, so that the others hear of it.  The choice depends on nothing but the two keys,
- * so every node comes to the same, as often as it is made.  By version, two rows could
- * delete each other.
+ * The row with the lower replica identity key wins.  The other is deleted, and the deletion is
+ * replicated like a client's.  The choice depends only on the two keys, so it is the same on every node
+ * and every time.  If we chose by version, each of the two rows could cause the other's deletion.
  *
- * In a table without a key the lower row stays, and of two that are the same, one.  With one
- * unique index each node is left with the lowest by itself.  With more, a row may have beaten
- * another one here, and elsewhere have lost before they met; so the others are told.  A node
- * that deletes the row on being told tells it, too, since several may have inserted it.  So if
- * a node ends without a row, it has said so after all insertions, and all end without it.
+ * In a table without a key, the row that sorts lower wins, and of two identical rows we keep one.  With
+ * one unique index, each node ends up with the lowest row without further messages.  With several, a
+ * row may displace another one here, but lose to a third elsewhere before those two meet, so deletions
+ * are replicated.  A node that applies such a deletion replicates it again, since several nodes may
+ * have inserted the row.  Thus a node that ends up without a row has announced its deletion after all
+ * inserts, and all nodes end up without it.
  *
- * To find the other row may mean to wait for a session, which may have changed either.  So
- * nothing is chosen before both are locked as they were found (rows.c, M4).
+ * Finding the other row may involve waiting for a session, which may change either row.  So we decide
+ * only after both are locked, and unchanged since we found them (M4 in rows.c).
  *
  *-------------------------------------------------------------------------
  */
@@ -38,7 +38,7 @@
 #include "base/user_code/shield.h"
 #include "merge_private.h"
 
-/* Text by its bytes: nodes may have other versions of a locale */
+/* Compares two values.  Text is compared bytewise, since the nodes may have different locale versions. */
 static int
 compare_values(Form_pg_attribute att, Datum a, Datum b)
 {
@@ -89,7 +89,10 @@ value_text(TupleTableSlot *row, AttrNumber attnum)
 	return OidOutputFunctionCall(output, value);
 }
 
-/* As text, which each type has.  Columns by name: their order may differ after a join */
+/*
+ * Compares two whole rows by the text of their values, since not every type has an ordering.  Columns
+ * rank by name, because their physical order may differ on a node that joined later.
+ */
 static int
 compare_rows(const MtmRelation *rel, TupleTableSlot *a, TupleTableSlot *b)
 {
@@ -116,6 +119,7 @@ compare_rows(const MtmRelation *rel, TupleTableSlot *a, TupleTableSlot *b)
 	return result;
 }
 
+/* Writes a journal entry that deletes the row on the other nodes */
 static void
 send_delete(MtmTable *table, TupleTableSlot *row)
 {
@@ -143,7 +147,7 @@ send_delete(MtmTable *table, TupleTableSlot *row)
 void
 mtm_own_delete(MtmTable *table, TupleTableSlot *row)
 {
-	/* force.c, O3 */
+	/* After a skipped change, this could delete a correct row on all nodes (O3 in force.c) */
 	if (mtm_differences_have_skipped())
 		mtm_difference_keep(MTM_DIFFERENCE_DUPLICATE_KEY, table->rel, row, NULL,
 							"the row was deleted on this node only, because a skipped change may have caused the conflict");
@@ -160,7 +164,7 @@ mtm_unique_lock_row(Relation rel, ItemPointerData tid, TupleTableSlot *into)
 							LockTupleNoKeyExclusive, LockWaitBlock, 0, &failure) == TM_Ok;
 }
 
-/* The row at tid has the value, too */
+/* Decides between the incoming row and the one at tid, which has the same unique value */
 static MtmUniqueResult
 choose(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, ItemPointer tid, const MtmMergeEntry *entry)
 {
@@ -170,7 +174,7 @@ choose(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, ItemPointer t
 	MtmRowKey	key;
 	struct merge_row version;
 
-	/* with the same key it is no other row, but one that was not there when we looked */
+	/* If the keys are equal, it is the same row, written since our lookup, and the caller must retry */
 	if ((old == NULL || mtm_unique_lock_row(table->rel, old->tts_tid, other)) && mtm_unique_lock_row(table->rel, *tid, other) &&
 		mtm_unique_compare_keys(rel, slot, other) != 0)
 	{
@@ -279,7 +283,7 @@ mtm_unique_settle(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, co
 
 /* ---- indexes that may contain duplicates (violations.c, U1) ---- */
 
-/* Returns false if the row cannot conflict in this index */
+/* Builds scan keys for the row's value.  Returns false if the row cannot conflict in this index. */
 static bool
 make_scan_keys(Relation index, IndexInfo *info, EState *estate, TupleTableSlot *slot, ScanKey keys)
 {
@@ -302,7 +306,10 @@ make_scan_keys(Relation index, IndexInfo *info, EState *estate, TupleTableSlot *
 	return true;
 }
 
-/* Before PostgreSQL 18, ExecCheckIndexConstraints() may stop at the row itself */
+/*
+ * We scan the index ourselves, because before PostgreSQL 18, ExecCheckIndexConstraints() may stop at
+ * the row itself, and miss its duplicate.
+ */
 bool
 mtm_unique_find(ResultRelInfo *relinfo, int position, EState *estate, TupleTableSlot *slot, ItemPointer self, ItemPointer found)
 {
@@ -356,7 +363,7 @@ mtm_unique_lock_rivals(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *ol
 			!mtm_unique_find(relinfo, i, table->estate, slot, old != NULL ? &old->tts_tid : NULL, &tid))
 			continue;
 		other = table_slot_create(table->rel, NULL);
-		/* With the same key, it is a version of the row that was not there when we looked */
+		/* If the keys are equal, it is the same row, written since our lookup, and the caller must retry */
 		locked = mtm_unique_lock_row(table->rel, tid, other) && mtm_unique_compare_keys(rel, slot, other) != 0;
 		ExecDropSingleTupleTableSlot(other);
 		*indexes = lappend_oid(*indexes, RelationGetRelid(index));
