@@ -1,18 +1,20 @@
 /*-------------------------------------------------------------------------
  *
  * compression.c
- *		Compresses the changes of a log entry, and expands them.
+ *		Compresses and decompresses the changes in a Raft log entry.
  *
- * That is done once, by the session; queues, links and all logs then carry less, and only
- * who applies the entry expands it.  Each entry is a block of LZ4 that needs no other.
+ * The committing session compresses the changes once, which reduces the load on queues, the network and
+ * every node's log.  Only the process that applies the entry decompresses it.  Each entry is an
+ * independent LZ4 block.
  *
- * C1. None is compressed before every member can read it, and none can go back to a release
- *	   that cannot (wire.h, V3).  An update of the extension that may yet roll back does not count.
- * C2. Anybody sees how the log grows, and the size of what is compressed tells of its content.
- *	   Rows travel whole, with columns that their writer may not read; who puts guesses
- *	   next to those would learn them.  So it is done only for who may read all that he wrote.
- * C3. Each attempt decides anew.  Fragments are counted in plain bytes, so it does not matter
- *	   which of them are compressed.
+ * C1. We compress only when every member can read such entries, and no member can be downgraded to a
+ *	   release that cannot (V3 in wire.h).  An extension update that may still roll back does not count.
+ * C2. Any user can watch the log grow, and the compressed size reveals something about the content.
+ *	   Rows are replicated whole, including columns that their writer may not read, so a user could
+ *	   discover those by writing guesses next to them.  We therefore compress only if the client may
+ *	   read everything that it wrote.
+ * C3. Each attempt to send a transaction decides independently.  Fragment offsets count uncompressed
+ *	   bytes, so it does not matter which fragments are compressed.
  *
  *-------------------------------------------------------------------------
  */
@@ -30,7 +32,7 @@
 
 #include "capture.h"
 
-/* To save less than one part in so many is not worth the other nodes' time */
+/* Compression must save at least 1/LEAST_SAVING of the size to be worth the other nodes' time */
 #define LEAST_SAVING	8
 
 typedef enum Compression
@@ -50,7 +52,10 @@ may_select_all(Oid relid, Oid role)
 		check_enable_rls(relid, role, true) != RLS_ENABLED;
 }
 
-/* C2.  The client's role, not that of a SECURITY DEFINER function that is running. */
+/*
+ * C2: may the client read all rows and columns of the table, directly or through a partitioned parent?
+ * We check the client's role, not that of a running SECURITY DEFINER function.
+ */
 static bool
 client_may_read(Oid relid)
 {
@@ -78,7 +83,7 @@ mtm_compress_changes(struct wire_entry *entry, char *room)
 		!mtm_members_are_since(MTM_COMPRESSION_SINCE) || !mtm_objects_stay_since(MTM_COMPRESSION_SINCE) ||
 		!mtm_writeset_holds_for_all(client_may_read))
 		return;
-	/* 0: it does not fit */
+	/* LZ4 returns 0 if the result exceeds our limit */
 	len = LZ4_compress_default(entry->data, room, plain_len, plain_len - plain_len / LEAST_SAVING);
 	if (len <= 0)
 		return;

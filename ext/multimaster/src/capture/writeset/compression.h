@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * compression.h
- *		The changes in a log entry may be compressed.
+ *		Compression of the changes in a Raft log entry.
  *
  *-------------------------------------------------------------------------
  */
@@ -10,17 +10,24 @@
 
 #include "core/wire/wire.h"
 
-/* The first release that reads such entries */
+/* The first release that can read compressed entries */
 #define MTM_COMPRESSION_SINCE	10500
-/* Less takes a page or two of the disk either way */
+/* Smaller entries are not compressed, since they take one or two disk pages either way */
 #define MTM_COMPRESS_FROM_BYTES	(8 * 1024)
 
-/* In _PG_init(): a setting */
+/* Defines multimaster.writeset_compression.  Called from _PG_init(). */
 extern void mtm_compression_init(void);
-/* The entry has bytes of the write set.  Where that is allowed and pays, it gets them
- * compressed instead, in room, which is as large as they are. */
+
+/*
+ * Compresses the entry's changes, if that is allowed and worthwhile.  The entry then points into
+ * "room", which must be as large as the uncompressed changes.
+ */
 extern void mtm_compress_changes(struct wire_entry *entry, char *room);
-/* The wire_entry_plain_len() bytes of an entry's changes, until the next call; NULL: malformed */
+
+/*
+ * Returns the entry's uncompressed changes, which are wire_entry_plain_len() bytes long and valid until
+ * the next call.  Returns NULL if the data is corrupt.
+ */
 extern const void *mtm_plain_changes(const struct wire_entry *entry);
 
 #endif							/* MTM_COMPRESSION_H */

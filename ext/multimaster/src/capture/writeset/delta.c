@@ -1,17 +1,17 @@
 /*-------------------------------------------------------------------------
  *
  * delta.c
- *		Delta columns and the merge options of tables: how users choose them, and the sums.
+ *		Delta columns and the merge options of tables: how users declare them, and the arithmetic of
+ *		deltas.
  *
- * A table has only one security label of our provider, which therefore lists its options.
+ * A delta column is a counter whose concurrent increments all take effect in an asynchronous cluster.
+ * An UPDATE replicates the column's old value too, and each node adds the difference, even if a
+ * concurrent UPDATE wins the rest of the row.  Integers wrap around on overflow, so the sum does not
+ * depend on the order, and no node stops on a value that is temporarily out of range.
  *
- * A delta column has the security label 'delta' of provider multimaster: so it follows the
- * table's name, goes with the column, and is in a dump.  An UPDATE tells the others the value
- * before, too; what it has added counts on each node, also when another UPDATE gives the row
- * its other values.
- *
- * Numbers are added modulo their size: the sum does not depend on the order, and no
- * node stops at a value that is too large for the moment.
+ * A delta column is marked by the security label 'delta' of provider multimaster.  The mark therefore
+ * survives renames, is dropped with the column, and is included in dumps.  A table's merge options are
+ * a security label too.  It can have only one per provider, so that label lists all its options.
  *
  *-------------------------------------------------------------------------
  */
@@ -61,17 +61,17 @@ typedef struct TableOption
 static const TableOption column_merge = {1, "column-level merge", MTM_COLUMNS_SINCE};
 static const TableOption duplicate_merge = {2, "duplicate merge", DUPLICATES_SINCE};
 
-/* Indexed by the bits of the options */
+/* Table labels, indexed by the bitmask of their options */
 static const char *const table_labels[] = {NULL, "column_merge", "duplicate_merge", "column_merge, duplicate_merge"};
 
-/* What the last SECURITY LABEL on a table found once it had its locks */
+/* The options that the last SECURITY LABEL on a table replaced, as read after it got its locks */
 static int	replaced_options = 0;
 
 PG_FUNCTION_INFO_V1(mtm_set_delta_column);
 PG_FUNCTION_INFO_V1(mtm_set_column_merge);
 PG_FUNCTION_INFO_V1(mtm_set_duplicate_merge);
 
-/* ---- which columns ---- */
+/* ---- finding delta columns ---- */
 
 static void
 add_labelled(Oid relid, List **names)
@@ -178,9 +178,9 @@ mtm_delta_obstacle(Relation rel, AttrNumber attnum)
 	return NULL;
 }
 
-/* ---- which tables ---- */
+/* ---- finding the merge options of a table ---- */
 
-/* 0 for NULL or an invalid label */
+/* Returns the bitmask of the options in a label, or 0 if it is NULL or invalid */
 static int
 options_in(const char *label)
 {
@@ -200,7 +200,7 @@ own_options(Oid relid)
 	return options_in(GetSecurityLabel(&table, PROVIDER));
 }
 
-/* The table itself or the nearest ancestor that has the option, or InvalidOid */
+/* Returns the table itself or its nearest ancestor that has the option, or InvalidOid */
 static Oid
 labelled_table(Oid relid, const TableOption *option)
 {
@@ -220,7 +220,7 @@ mtm_has_column_merge(Relation rel)
 	return OidIsValid(labelled_table(RelationGetRelid(rel), &column_merge));
 }
 
-/* The label may be older than the cluster */
+/* The label may predate the cluster, so also check that the extension's version supports the option */
 bool
 mtm_has_duplicate_merge(Relation rel)
 {
@@ -281,7 +281,7 @@ check_label(const ObjectAddress *object, const char *label)
 		check_column_label(rel, object->objectSubId);
 	relation_close(rel, NoLock);
 
-	/* The statement's own lock would let a writer continue with the old choice */
+	/* SECURITY LABEL's own lock does not block writers, which would continue with the old setting */
 	LockRelationOid(object->objectId, ShareLock);
 	foreach(lc, find_all_inheritors(object->objectId, ShareLock, NULL))
 		CacheInvalidateRelcacheByRelid(lfirst_oid(lc));
@@ -316,7 +316,7 @@ set_label(Oid relid, const char *column, const TableOption *option, const char *
 	SPI_finish();
 }
 
-/* set_delta_column(relation regclass, column_name name, "on" bool) */
+/* set_delta_column(relation regclass, column_name name, "on" bool): marks or unmarks a delta column */
 Datum
 mtm_set_delta_column(PG_FUNCTION_ARGS)
 {
@@ -333,7 +333,7 @@ set_table_option(Oid relid, const TableOption *option, bool on)
 	int			others = own_options(relid) & ~option->bit;
 
 	set_label(relid, NULL, option, table_labels[others | wanted]);
-	/* The statement may have waited for a change of another option */
+	/* If we waited for a concurrent change of another option, we have overwritten it; restore it */
 	if ((replaced_options & ~option->bit) != others)
 		set_label(relid, NULL, option, table_labels[(replaced_options & ~option->bit) | wanted]);
 	if (!on && OidIsValid(labelled_table(relid, option)))
@@ -343,7 +343,7 @@ set_table_option(Oid relid, const TableOption *option, bool on)
 				 errhint("Turn it off for table \"%s\".", get_rel_name(labelled_table(relid, option)))));
 }
 
-/* set_column_merge(relation regclass, "on" bool) */
+/* set_column_merge(relation regclass, "on" bool): sets whether concurrent updates are merged by column */
 Datum
 mtm_set_column_merge(PG_FUNCTION_ARGS)
 {
@@ -351,7 +351,7 @@ mtm_set_column_merge(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-/* The join tables of some frameworks have no key */
+/* Warns about referencing tables without a key, such as the join tables of some ORMs */
 static void
 warn_about_children(Oid relid)
 {
@@ -372,7 +372,10 @@ warn_about_children(Oid relid)
 	}
 }
 
-/* set_duplicate_merge(relation regclass, "on" bool) */
+/*
+ * set_duplicate_merge(relation regclass, "on" bool): sets whether the children of a row that loses a
+ * unique key conflict are moved to the surviving row.
+ */
 Datum
 mtm_set_duplicate_merge(PG_FUNCTION_ARGS)
 {
@@ -388,7 +391,7 @@ mtm_delta_init(void)
 	register_label_provider(PROVIDER, check_label);
 }
 
-/* ---- sums ---- */
+/* ---- arithmetic ---- */
 
 static bool
 is_finite(Datum value)
@@ -449,10 +452,14 @@ mtm_delta_sum(Oid type, Datum value, Datum after, Datum before)
 			return Int64GetDatum((int64) ((uint64) DatumGetInt64(value) + (uint64) DatumGetInt64(after) -
 										  (uint64) DatumGetInt64(before)));
 		default:
-			/* it has not changed (mtm_delta_check), but its difference to itself is NaN */
+			/* NaN or infinity cannot have changed (mtm_delta_check), but subtracting it would give NaN */
 			if (!is_finite(before))
 				return value;
-			/* a sum has the most decimals of all three; without a conflict, the origin's are to stay */
+
+			/*
+			 * A sum has the largest scale of its three inputs.  Avoid it when there is no conflict or
+			 * no increment, so that the value keeps its scale.
+			 */
 			if (datum_image_eq(value, before, false, -1))
 				return after;
 			if (datum_image_eq(after, before, false, -1))

@@ -1,23 +1,23 @@
 /*-------------------------------------------------------------------------
  *
  * row_key.c
- *		The name under which a node of an asynchronous cluster remembers a row.
+ *		Computes the hash (the "name") under which a node of an asynchronous cluster stores a row's
+ *		version.
  *
- * It never leaves the node.  Unlike with the keys of certification (key_hash.c), two rows under
- * one name are no false conflict but a lost change.
+ * The hash is never sent to other nodes.  A collision of certification keys (key_hash.c) causes only a
+ * false conflict, but a collision here would lose a change.
  *
- * K1. Equal values of the table's key give the same name, and others another one.
- *	   PostgreSQL's hash functions promise only the first: with any seed, they fold a bigint or
- *	   timestamp into 32 bits, and leave out a numeric's sign and an array's shape.  Such
- *	   values are taken apart here.  Any other type's function is trusted.
- * K2. A statement may give rows other keys.  Then the table gets another seed (key_seed.c),
- *	   which is in all its names, also that of its last TRUNCATE.  So all that was remembered
- *	   ends at once, on each node at that statement; no conflict reaches across one (async/ddl_agreement/).
- * K3. The names of a table are neighbours in the index of the versions, and in the order of its
- *	   key if that is one number.  So a change costs about as much as one more index of its
- *	   table, however much is remembered of other rows.
- * K4. Before release 1.4 names were made in another way.  That ends as in K2, with the
- *	   statement that updates the extension.
+ * K1. Equal values of the table's key must give the same hash, and unequal values different ones.
+ *	   PostgreSQL's hash functions guarantee only the former: whatever the seed, they fold a bigint or
+ *	   timestamp into 32 bits, and ignore a numeric's sign and an array's shape.  We hash the components
+ *	   of such values ourselves, and trust the hash function of any other type.
+ * K2. DDL may change the keys of existing rows.  The table then gets a new seed (key_seed.c), which is
+ *	   part of all its hashes, including that of its last TRUNCATE.  That invalidates all its stored
+ *	   versions at once, at the same DDL on each node.  No conflict can span DDL (async/ddl_agreement/).
+ * K3. A table's hashes are adjacent in the index of the row versions, and in key order if the key is a
+ *	   single integer.  So a change costs about as much as one more index on its table, regardless of
+ *	   how many other versions are stored.
+ * K4. Releases before 1.4 used a different hash.  The extension update switches over, as in K2.
  *
  *-------------------------------------------------------------------------
  */
@@ -40,7 +40,7 @@
 #include "base/compat/row.h"
 #include "key_seed.h"
 
-/* K3: of a hash, so many bits tell the place among the table's names */
+/* K3: number of hash bits that give a row's offset within its table's range of the index */
 #define PLACE_BITS		48
 
 typedef struct Digest
@@ -63,7 +63,7 @@ add_number(Digest *h, int64 n)
 	add_bytes(h, &n, sizeof(n));
 }
 
-/* Is it one whole number? */
+/* If the type is represented as a single integer, stores the value in *n and returns true */
 static bool
 as_number(Oid type, Datum value, int64 *n)
 {
@@ -97,7 +97,7 @@ add_numeric(Digest *h, Numeric value)
 	add_bytes(h, text, strlen(text));
 }
 
-/* As they are compared: a month is 30 days, a day 24 hours */
+/* Normalize as interval comparison does: a month is 30 days, and a day is 24 hours */
 static void
 add_interval(Digest *h, const Interval *value)
 {
@@ -149,7 +149,7 @@ add_array(Digest *h, ArrayType *array, Oid collation)
 	array_free_iterator(it);
 }
 
-/* An attribute that is added to the type changes nothing */
+/* Null attributes are skipped, so adding an attribute to the type does not change the hash */
 static void
 add_record(Digest *h, Oid type, HeapTupleHeader record)
 {
@@ -228,7 +228,7 @@ add_other(Digest *h, Oid type, Oid collation, Datum value)
 		elog(ERROR, "type %u has no 64-bit hash function", type);
 }
 
-/* K1 */
+/* K1: adds a value to the digest, avoiding the hash functions that lose information */
 static void
 add_value(Digest *h, Oid type, Oid collation, Datum value)
 {
@@ -282,7 +282,7 @@ mtm_row_key(const MtmRelation *rel, TupleTableSlot *slot, MtmRowKey *row)
 	static MemoryContext context = NULL;
 	MemoryContext old;
 
-	/* who merges would keep what was taken apart until his transaction ends */
+	/* Use our own context, or the merge would keep the decomposed values until its transaction ends */
 	if (context == NULL)
 		context = AllocSetContextCreate(TopMemoryContext, "multimaster row key", ALLOCSET_SMALL_SIZES);
 	old = MemoryContextSwitchTo(context);
@@ -292,7 +292,7 @@ mtm_row_key(const MtmRelation *rel, TupleTableSlot *slot, MtmRowKey *row)
 		make_name(rel, slot, row);
 	else
 		mtm_former_row_key(rel, slot, row);
-	/* that is the TRUNCATE's */
+	/* Key 0 is reserved for the table's TRUNCATE marker */
 	if (row->key == 0)
 		row->key = 1;
 	MemoryContextSwitchTo(old);
