@@ -1,30 +1,38 @@
 /*-------------------------------------------------------------------------
  *
  * overlap.c
- *		Collects the names that a transaction's DDL uses and changes, and orders the DDL commits of one node.
+ *		Collects the names that a transaction's DDL uses and changes, and orders the DDL commits of one
+ *		node.
  *
- * A statement travels as text, and the other nodes read it with the definitions of its place
- * in the log.  Here it was read without those that were committed after it ran.  No lock keeps
- * them from giving it another meaning: a new table that is earlier in its search_path, a function
- * that fits better, other default privileges, one more table for ALL TABLES IN SCHEMA.
+ * DDL is replicated as text, which the other nodes interpret with the catalogs as of its position in
+ * the log.  The origin executed it earlier, without the DDL that has committed since.  No lock prevents
+ * such DDL from changing its meaning: by a new table earlier in the search_path, a function that
+ * matches better, different default privileges, or one more table for ALL TABLES IN SCHEMA.
  *
- * Of two nodes' transactions the DDL key lets only one pass.  Those of one node are not
- * certified against each other.  As a rule they take turns (../ddl/waits.c), but not for ever, and to
- * fail them all would end a parallel pg_restore.  So each is compared with the log entries of the others.
+ * Between two nodes, certification of the DDL key lets only one such transaction commit.  But
+ * transactions of the same node are not certified against each other.  They usually wait for each other
+ * (../ddl/waits.c), but only for a limited time, and aborting all that overlap would break a parallel
+ * pg_restore.  So we compare each with the log entries of the others, by the hashes of names ("words").
  *
- * O1. A transaction's log entry has the names that it has made, changed or dropped; and a note if it has
- *	   done something that acts without being named.
- * O2. It fails with 40001 if one of its statements has used a name whose change was not visible yet when the
- *	   statement began.  One that looks at what it does not name fails for anything.  When in doubt it fails.
- * O3. One at a time goes from there to the end of its commit, so the entries of all earlier ones are applied.
- *	   If a session leaves its commit to the applier, the leader certifies the entry like another node's.
- * O4. The digest of a statement's result names objects that its text does not.  Renaming one of
- *	   them would make the digest wrong, so that counts too.
+ * O1. A transaction's log entry lists the names that it has created, altered or dropped.  It also has a
+ *	   flag if the transaction can affect statements that do not use those names.
+ * O2. A transaction fails with SQLSTATE 40001 if one of its statements used a name whose change was not
+ *	   yet visible when that statement began.  A statement that reads objects without naming them fails
+ *	   after any change.  In case of doubt, the transaction fails.
+ * O3. Only one transaction at a time runs from that check to the end of its commit, so the entries of
+ *	   all earlier ones have been applied.  If a session leaves its commit to the applier, the leader
+ *	   certifies the entry like another node's.
+ * O4. The digest of a statement's result names objects that its text does not.  Renaming one of them
+ *	   would invalidate the digest, so those names count as used too.
  * O5. O2 does not apply to the transactions that replication/commit/concurrent_ddl.c has accepted.
- * O6. Names count only in their own database.  ../database/keys.c orders changes of roles with the DDL of others.
- * O7. A statement that creates an object may wait for a lock after it has begun.  Its digest then shows the objects that it
- *	   has really used, so another node can vouch for it against all DDL that was visible when that was taken.
- * O8. The rows of any database can name a role, so renaming or dropping one changes the definitions of all.
+ * O6. Names count only in their own database.  ../database/keys.c orders role changes against the DDL
+ *	   of other databases.
+ * O7. A statement that creates an object may wait for a lock after it has begun.  Its digest shows
+ *	   which objects it actually used.  So if another node (a "witness") reproduces the digest, that
+ *	   validates ("vouches for") the statement against all DDL that was visible when the digest was
+ *	   taken.
+ * O8. The rows of any database can name a role, so renaming or dropping one counts as DDL in all
+ *	   databases.
  *
  *-------------------------------------------------------------------------
  */
@@ -62,8 +70,9 @@
 
 typedef struct Commits
 {
-	pg_atomic_flag taken;		/* O3; protects the rest */
-	uint64		last[DATABASE_SLOTS];	/* by ID: no later log entry has statements of this node */
+	pg_atomic_flag taken;		/* O3: the commit lock, which also protects last[] */
+	uint64		last[DATABASE_SLOTS];	/* by database ID: upper bound on the log index of this node's
+										 * last DDL */
 } Commits;
 
 static Commits *commits = NULL;
@@ -71,22 +80,22 @@ static Commits *commits = NULL;
 typedef struct Word
 {
 	uint32		hash;
-	uint64		seen;			/* the applied index before the first statement that has it */
-	uint64		vouched;		/* O7: the same, or a later one */
+	uint64		seen;			/* applied index before the first statement that used the name */
+	uint64		vouched;		/* O7: replaces "seen" if there is a witness; may be later */
 } Word;
 
-/* Of the statements of this transaction that travel */
+/* State of this transaction's replicated DDL */
 static struct
 {
-	HTAB	   *words;			/* NULL: there is none */
-	bool		has_statements; /* rather than only steps */
-	bool		expects_witness;	/* O7 */
+	HTAB	   *words;			/* the names used, or NULL if there is no DDL yet */
+	bool		has_statements; /* has it run statements, not just steps (see overlap.h)? */
+	bool		expects_witness;	/* O7: will another node check the digests? */
 	long		duration_ms;
 	uint64		seen;			/* O2 applies to the log entries after this one */
-	uint64	   *last;			/* its slot in commits, while it has taken that */
+	uint64	   *last;			/* our element of commits->last, while we hold the commit lock */
 }			mine;
 
-/* ---- words ---- */
+/* ---- tracking the names used ---- */
 
 void
 mtm_overlap_use(const MtmOverlap *overlap, uint32 hash, uint32 mark)
@@ -96,14 +105,14 @@ mtm_overlap_use(const MtmOverlap *overlap, uint32 hash, uint32 mark)
 	bool		found;
 	Word	   *word = hash_search(mine.words, &(uint32) {hash ^ mark}, HASH_ENTER, &found);
 
-	/* a statement within another one ends first */
+	/* Keep the minimum, since a nested statement ends before the outer one that began earlier */
 	word->seen = found ? Min(word->seen, overlap->seen) : overlap->seen;
 	word->vouched = found ? Min(word->vouched, vouched) : vouched;
 	if (mark == MTM_IN_TEXT && overlap->footprint != NULL && overlap->footprint->inspects)
 		mtm_overlap_use(overlap, hash, MTM_INSPECTED);
 }
 
-/* Includes the schemas that do not exist yet, and $user */
+/* Marks the schemas in search_path as used, including $user and those that do not exist yet */
 static void
 use_search_path(const MtmOverlap *overlap)
 {
@@ -129,9 +138,9 @@ mtm_overlap_expect_witness(bool expects)
 	mine.expects_witness = expects;
 }
 
-/* ---- a statement ---- */
+/* ---- hooks for one DDL statement ---- */
 
-/* O8 */
+/* O8: adds the keys that make this transaction count as DDL in every replicated database */
 static void
 change_all_definitions(void)
 {
@@ -161,7 +170,7 @@ mtm_overlap_begin(MtmOverlap *overlap, const MtmUtility *call)
 	overlap->footprint = mtm_footprint_of(stmt);
 }
 
-/* The table's lock is for them, too */
+/* Do objects of this catalog belong to a table?  The table's lock protects them, so we do not track them. */
 static bool
 is_part_of_table(Oid class)
 {
@@ -169,7 +178,7 @@ is_part_of_table(Oid class)
 		class == InheritsRelationId || class == PolicyRelationId || class == RewriteRelationId || class == TriggerRelationId;
 }
 
-/* O1 */
+/* O1: notes an object that the statement creates, alters or drops */
 void
 mtm_overlap_object(MtmOverlap *overlap, ObjectAccessType access, Oid class, Oid object)
 {
@@ -187,7 +196,7 @@ mtm_overlap_object(MtmOverlap *overlap, ObjectAccessType access, Oid class, Oid 
 	if (!mtm_class_has_words(class))
 	{
 		overlap->footprint->changes_all = true;
-		/* no statement and no function refers to these two */
+		/* No statement or function can refer to a default ACL or a publication's table entry */
 		if (class != DefaultAclRelationId && class != PublicationRelRelationId)
 		{
 			overlap->footprint->any_code = true;
@@ -195,12 +204,16 @@ mtm_overlap_object(MtmOverlap *overlap, ObjectAccessType access, Oid class, Oid 
 		}
 		return;
 	}
-	/* the catalog still shows it as it was before */
+	/* The change is not visible in the catalog yet, so this finds the old name */
 	if (removes)
 		overlap->removed = lappend(overlap->removed, mtm_name_of_object(&address));
 	else if (access == OAT_POST_ALTER)
 		overlap->altered = lappend(overlap->altered, mtm_name_of_object(&address));
-	/* many functions of extensions are named like key words, so they are left to the digest */
+
+	/*
+	 * Look up new names when the statement ends.  Skip the functions that an extension creates: many
+	 * are named like keywords, so we leave them to the digest comparison.
+	 */
 	if (access == OAT_POST_CREATE ? !(creating_extension && class == ProcedureRelationId) : access == OAT_POST_ALTER && removes)
 		overlap->objects = lappend(overlap->objects, memcpy(palloc(sizeof(address)), &address, sizeof(address)));
 }
@@ -224,7 +237,7 @@ mtm_overlap_end(MtmOverlap *overlap)
 		return;
 	if (mine.words == NULL)
 		begin_transaction();
-	/* a DO block may run thousands of statements in one context */
+	/* Use a temporary context, since a DO block may run thousands of statements in the caller's */
 	old = MemoryContextSwitchTo(AllocSetContextCreate(CurrentMemoryContext, "multimaster references", ALLOCSET_DEFAULT_SIZES));
 	mtm_use_references(overlap);
 	mtm_use_digest(overlap);
@@ -245,7 +258,7 @@ mtm_overlap_end(MtmOverlap *overlap)
 	mtm_overtaken_publish(overlap);
 }
 
-/* ---- a step ---- */
+/* ---- steps: DDL that other nodes execute only after it has committed ---- */
 
 void
 mtm_overlap_begin_step(void)
@@ -288,14 +301,14 @@ mtm_overlap_duration_ms(void)
 	return mine.duration_ms;
 }
 
-/* O5 */
+/* O5: exempts the log entries up to this index from the check of O2 */
 void
 mtm_overlap_accept(uint64 index)
 {
 	mine.seen = Max(mine.seen, index);
 }
 
-/* O3 */
+/* O3: takes this node's DDL commit lock, and finds the range of log entries to compare with */
 bool
 mtm_overlap_lock(uint64 *seen, uint64 *last)
 {
@@ -312,7 +325,7 @@ mtm_overlap_lock(uint64 *seen, uint64 *last)
 	}
 	mine.last = slot;
 	*seen = mine.seen;
-	/* the slot may date from an earlier cluster */
+	/* The slot may be left over from an earlier cluster, whose log indexes were higher */
 	*last = Min(*slot, mtm_turn_applied());
 	return *seen < *last;
 }
@@ -325,7 +338,7 @@ mtm_overlap_let_pass(void)
 	mine.last = NULL;
 }
 
-/* Raises no error and asks for no memory */
+/* Releases the commit lock at transaction end.  Must not raise errors or allocate memory. */
 void
 mtm_overlap_transaction(XactEvent event)
 {
