@@ -1,20 +1,19 @@
 /*-------------------------------------------------------------------------
  *
  * contention.c
- *		Over which rows this node's transactions keep meeting those of other nodes.
+ *		Detects hot rows, on which this node's transactions often conflict with other nodes.
  *
- * A fence costs a round trip to the leader, a conflict a whole transaction.  So a row
- * gets points for each conflict and for each fence that had to be waited for, and loses one
- * for each fence that was there for the asking.  With more than one conflict gives, it is
- * contended.
+ * A hot-row lock (row_fence.c) costs a round trip to the leader, while a conflict costs a retry of the
+ * whole transaction.  We therefore lock only rows that have caused conflicts.  Each row has a score, in
+ * a set-associative cache.  A conflict, or a wait for the row's lock, adds CONFLICT_POINTS; a lock that
+ * is granted at once subtracts one.  A row is hot while its score exceeds CONFLICT_POINTS.
  *
- * H1. All of it is a hint.  A row may be pushed out by others; what it costs is the conflicts
- *	   by which it comes back.
- * H2. Points count for REMEMBER_MS after the last one was given.  A session that has lost twice
- *	   in a row heeds every row that is known, however long its transactions take.
- * H3. Where no row of a table is contended, a change of it reads one word here, without a lock.
- * H4. KEY SHARE has points of its own: checks of foreign keys do not conflict with the updates
- *	   that make most rows contended.
+ * H1. Scores are only hints.  An evicted row causes conflicts until it becomes hot again.
+ * H2. A score expires REMEMBER_MS after its last increase.  A session that has had two consecutive
+ *	   conflicts treats every tracked row as hot, since its transactions may outlast the scores.
+ * H3. If a table has no hot row, a write to it needs only one atomic read here, and no lock.
+ * H4. KEY SHARE locks have a separate score, because foreign key checks do not conflict with the
+ *	   updates that make most rows hot.
  *
  *-------------------------------------------------------------------------
  */
@@ -29,7 +28,7 @@
 
 #define SETS			256
 #define WAYS			4
-/* Tables whose OIDs differ by so much share their word */
+/* Size of table_until[], which is indexed by the table's OID modulo this number */
 #define TABLES			251
 
 #define CONFLICT_POINTS	4
@@ -39,23 +38,24 @@
 typedef struct Row
 {
 	uint64		key;
-	TimestampTz until;			/* H2; 0: never used */
+	TimestampTz until;			/* H2: when the score expires; 0 if the slot is unused */
 	int			points;
 } Row;
 
 typedef struct Contention
 {
-	pg_atomic_uint64 table_until[TABLES];	/* H3; written with the mutex */
+	pg_atomic_uint64 table_until[TABLES];	/* H3: until when a table may have hot rows; written under
+											 * the mutex */
 	slock_t		mutex;
-	Row			row[SETS][WAYS];	/* mutex */
+	Row			row[SETS][WAYS];	/* protected by the mutex */
 } Contention;
 
 static Contention *shared = NULL;
 
-/* H2: transactions of this session since the last that was committed */
+/* H2: number of conflicts of this session since its last commit, up to 2 */
 static int	lost = 0;
 
-/* H4 */
+/* H4: returns the cache key for a row, which is different for KEY SHARE */
 static uint64
 key_in_mode(uint64 key, uint8 mode)
 {
@@ -68,7 +68,7 @@ set_of(uint64 key)
 	return shared->row[(key ^ (key >> 32)) % SETS];
 }
 
-/* With the mutex */
+/* Returns the cache entry for a key, or NULL.  The caller must hold the mutex. */
 static Row *
 find(uint64 key)
 {
@@ -88,7 +88,10 @@ points_of(const Row *row, TimestampTz now)
 	return now < row->until ? row->points : 0;
 }
 
-/* With the mutex: in place of the one with the fewest points, or the oldest of those */
+/*
+ * Adds a cache entry, evicting the one with the lowest score, or the oldest of those.  The caller must
+ * hold the mutex.
+ */
 static Row *
 enter(uint64 key, TimestampTz now)
 {
@@ -151,7 +154,7 @@ mtm_contention_of_row(uint64 key, uint8 mode)
 
 	SpinLockAcquire(&shared->mutex);
 	row = find(key_in_mode(key, mode));
-	/* the applier does not know in which mode its victim had the row */
+	/* When the applier aborts a transaction, it does not know its lock mode, so try the plain key too */
 	if (row == NULL && lost >= 2)
 		row = find(key);
 	contended = row != NULL && (lost >= 2 || points_of(row, began) > CONFLICT_POINTS);

@@ -1,22 +1,21 @@
 /*-------------------------------------------------------------------------
  *
  * fence.c
- *		A session's requests for fences, on their way to the leader and back.
+ *		Passes the fence requests of sessions to the consensus worker, and the leader's replies back.
  *
- * A fence has the leader keep other nodes' writes of some keys out.  Who wants one, and
- * how long it waits, is for ../ddl/fence.c and row_fence.c to say.  A session has a slot
- * for each of the two.
+ * A fence is a lock with a timeout, with which the leader keeps other nodes from writing certain keys.
+ * commands/ddl/fence.c (for tables) and row_fence.c (for hot rows) decide when to request one, and how
+ * long to wait.  Each session has one shared-memory slot for each of the two kinds, with these states:
  *
- *	 state		who			what
- *	 FREE
- *	 ASKED		backend		wants these keys; none: gives up what it has
- *	 SENT		worker		has asked the leader
- *	 GRANTED	worker		they are held; index is to be applied first
- *	 REFUSED	worker		they can't be had, or there is no leader
- *	 DEADLOCK	worker		the session would wait for one that waits for it
+ *	 state		set by		meaning
+ *	 FREE		either		no request
+ *	 ASKED		backend		requests these keys; an empty list releases all
+ *	 SENT		worker		the request has been sent to the leader
+ *	 GRANTED	worker		the keys are held; the log must first be applied up to "index"
+ *	 REFUSED	worker		the keys are not available, or there is no leader
+ *	 DEADLOCK	worker		waiting would cause a deadlock
  *
- * A request names all keys of its session, so one that the worker has not seen yet may
- * be replaced by the next.
+ * Each request lists all keys of its session, so it can overwrite one that the worker has not seen yet.
  *
  *-------------------------------------------------------------------------
  */
@@ -32,29 +31,29 @@
 
 StaticAssertDecl(MTM_PROCNO_BITS == WIRE_HOLDER_BITS, "the leader finds a transaction's holder in its number");
 
-/* All fields: mutex of the area.  state may be read without, to pass a slot over. */
+/* Protected by FenceArea.mutex.  The worker may read "state" without it, to skip idle slots. */
 typedef struct FenceSlot
 {
 	MtmFenceState state;
-	uint64		ctx;			/* of the newest request */
+	uint64		ctx;			/* ID of the newest request */
 	int			n_keys;
 	uint32		timeout_ms;
-	uint64		index;			/* GRANTED */
+	uint64		index;			/* if GRANTED, the log index to apply first */
 	uint64		key[WIRE_MAX_FENCE_KEYS];
-	uint8		mode[WIRE_MAX_FENCE_KEYS];	/* of rows */
+	uint8		mode[WIRE_MAX_FENCE_KEYS];	/* lock modes, for row fences only */
 } FenceSlot;
 
 typedef struct FenceArea
 {
-	pg_atomic_uint32 asked;		/* a bit for each kind of which some slot is ASKED */
+	pg_atomic_uint32 asked;		/* a bit for each MtmFenceKind that has a slot in state ASKED */
 	slock_t		mutex;
-	uint64		next_ctx;		/* mutex */
-	FenceSlot	slot[FLEXIBLE_ARRAY_MEMBER][MTM_FENCE_KINDS];	/* by pgprocno */
+	uint64		next_ctx;		/* protected by the mutex */
+	FenceSlot	slot[FLEXIBLE_ARRAY_MEMBER][MTM_FENCE_KINDS];	/* indexed by pgprocno */
 } FenceArea;
 
 static FenceArea *shared = NULL;
 
-/* ---- the worker ---- */
+/* ---- consensus worker side ---- */
 
 static void
 serve(struct order *order, uint64 now_ms, bool stopped, MtmFenceKind kind, int procno)
@@ -119,7 +118,7 @@ mtm_fence_done(uint64 ctx, bool ok, uint64 index)
 		mtm_wake_procno(procno);
 }
 
-/* ---- the backend ---- */
+/* ---- backend side ---- */
 
 void
 mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, const uint8 *modes, int n, int timeout_ms)
@@ -185,10 +184,11 @@ mtm_sleep_abortable(long ms, const MtmWaitFor *what)
 	(void) mtm_sleep(ms, what);
 }
 
+/* Waits until this node has applied the log up to "index", the term changes, or the deadline passes */
 void
 mtm_fence_wait_applied(uint64 index, uint64 term, TimestampTz deadline)
 {
-	/* in another term the log may never come to this index */
+	/* Give up if the term changes, since the new leader's log may never reach this index */
 	while (!mtm_wait_applied(index, MTM_FENCE_LOOK_MS) && mtm_shared->term == term &&
 		   mtm_steady_time() < deadline)
 	{

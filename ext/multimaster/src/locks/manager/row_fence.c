@@ -1,37 +1,37 @@
 /*-------------------------------------------------------------------------
  *
  * row_fence.c
- *		A session waits for its node's turn with a row that several nodes keep writing.
+ *		Hot-row locks, which make the writers of a row on different nodes queue instead of abort.
  *
- * Before it locks a contended row (contention.c), it gets in line for it at the leader
- * (core/lock/lock_fence.c).  When that answers, it waits until the row's newest version
- * is applied here.  From then on it is as on one server: READ COMMITTED goes on with that
- * version, the other levels fail if their snapshot is older.  To wait would make it so each
- * time: the session's next transaction therefore gets the same fences at BEGIN.
+ * Before a session locks a hot row (contention.c), it requests a hot-row lock, or "fence", from the
+ * leader (core/lock/lock_fence.c).  When that is granted, it waits until the row's newest version has
+ * been applied here.  PostgreSQL's rules then apply: READ COMMITTED uses that version, and higher
+ * isolation levels fail if their snapshot is older.  Their retry would fail in the same way after each
+ * wait, so the session's next transaction takes the same fences at BEGIN, before its snapshot.
  *
- * A transaction that has written the row without a fence hears at COMMIT that it is another
- * node's turn.  It gets in line, too.  Most often the applier then aborts it; but the other one
- * may roll back or take too long, and then it is proposed again.
+ * If a transaction has written the row without a fence, the leader may tell it at COMMIT that another
+ * node holds one.  It then joins the queue too.  Usually the applier aborts it while it waits, but if
+ * the holder rolls back or takes too long, it is proposed again.
  *
- * F1. A fence only saves repetitions.  Without it a statement goes on, and certification judges.
- * F2. No wait is longer than multimaster.row_fence_timeout, or lock_timeout.  All of them are in
- *	   state OPEN: the transaction can be cancelled, and doomed.
- * F3. Who has waited in vain gives up all that he has, and no later statement of that
- *	   transaction waits.
- * F4. Who would close a circle of locks of fenced rows on this node fails at once, with 40001
- *	   (row_locks.c).  The leader sees circles of fences.  Who would close one of those fails if
- *	   it has locked all of its rows exclusively; else there may be no conflict, and it has
- *	   waited in vain.
- * F5. A circle may also pass through both the line and a lock.  So a session in line has waited
- *	   in vain when it holds up one that keeps other nodes from a row that it does not itself.
- *	   In COMMIT it fails then, with 40001.
- * F6. The entry of a transaction ends its fences.  If there is none, the session does.
- * F7. A fence has the mode of its lock, so those who do not conflict neither wait for each other
- *	   nor keep the row contended.  Where that mode has proved too weak, the session's next
- *	   transaction with that row asks for the stronger one at its first lock.
- * F8. A retry that locks the row while the applier is behind will probably fail again, and many of
- *	   them keep the applier from ever getting the row.  So a retry that would go on without the
- *	   row's newest version first waits for the applier, for longer than F2 allows.
+ * F1. Fences only avoid retries.  A statement can proceed without one; certification detects conflicts.
+ * F2. No wait exceeds multimaster.row_fence_timeout or lock_timeout.  All waits happen in transaction
+ *	   state OPEN, so the transaction can be canceled, or aborted by the applier.
+ * F3. After a failed wait, the transaction releases all its fences, and its later statements request
+ *	   none.
+ * F4. A session that would cause a local deadlock on fenced rows fails at once with SQLSTATE 40001
+ *	   (row_locks.c).  The leader detects deadlocks among fences.  A session that would cause one of
+ *	   those fails if it has locked all its fenced rows exclusively.  Otherwise there may be no real
+ *	   conflict, and only its wait fails (F3).
+ * F5. A deadlock can also involve both the leader's queue and a local lock.  So a queued session gives
+ *	   up its wait if it blocks another local session, unless it also holds all of that session's fences.
+ *	   At COMMIT, it fails with SQLSTATE 40001 instead.
+ * F6. A transaction's log entry releases its fences.  If there is no entry, the session releases them.
+ * F7. A fence has the mode of the row lock, so compatible lockers neither wait for each other nor keep
+ *	   the row hot.  If that mode proves too weak, the session's next transaction requests the stronger
+ *	   one when it first locks the row.
+ * F8. A retry that locks the row while the applier is behind will probably fail again, and many such
+ *	   retries can starve the applier of the row.  So a retry that would proceed without the row's
+ *	   newest version first waits for the applier, for longer than F2 allows.
  *
  *-------------------------------------------------------------------------
  */
@@ -48,32 +48,35 @@
 #include "base/node/node.h"
 #include "lock.h"
 
-/* F5: between two looks.  The interval grows, or a long queue would keep the processors busy. */
+/* F5: interval between deadlock checks.  It grows, so that a long queue does not waste CPU time. */
 #define LOOK_MS			5
 #define MAX_LOOK_MS		100
-/* F8, in units of multimaster.row_fence_timeout */
+/* F8: how long a retry waits for the applier, in multiples of multimaster.row_fence_timeout */
 #define RETRY_TIMEOUTS	5
-/* F7 */
+/* F7: number of rows for which a session remembers a stronger mode */
 #define NEEDED_ROWS		64
 
 static int	row_fence_timeout;	/* ms */
 
-/* What this transaction has, in the order in which it came to them */
+/* This transaction's fences, in the order in which it requested them */
 static MtmRowModes fences;
-/* The last of them is only asked for; so it stays when an error ends the wait */
+/* True while the last of those is requested but not granted.  Stays set if an error ends the wait. */
 static bool in_line = false;
 
-/* F3 */
-static bool retrying = false;	/* F8: the last transaction that wanted a fence did not commit */
+/* Failures that change how we wait.  waited_in_vain means that a wait of this transaction has failed (F3). */
+static bool retrying = false;	/* F8: the last transaction that requested a fence did not commit */
 static bool waited_in_vain = false;
-/* In COMMIT, F2 is for all waits together; 0: there was none */
+/* F2: deadline shared by all waits during COMMIT, or 0 before the first */
 static TimestampTz commit_deadline = 0;
 
-/* What a transaction had when its snapshot proved too old, and until when it may be repeated */
+/*
+ * The fences of the last transaction that failed because its snapshot was too old.  A retry that begins
+ * before again_until takes them at BEGIN.
+ */
 static MtmRowModes again;
 static TimestampTz again_until;
 
-/* F7: for the next fence of that row; rows may push each other out */
+/* F7: the mode to request for a row's next fence.  A hash collision overwrites the hint. */
 typedef struct StrongerModeHint
 {
 	uint64		key;
@@ -129,14 +132,17 @@ raise_conflict(Oid relid, Failure failure)
 			 errhint("The transaction might succeed if retried.  Consider raising multimaster.row_fence_timeout.")));
 }
 
-/* F7 */
+/* F7: remembers the mode to request the next time this session fences the row */
 static void
 note_needed(uint64 key, uint8 mode)
 {
 	needed[key % NEEDED_ROWS] = (StrongerModeHint) {key, mode};
 }
 
-/* F7; once, so that a session which goes on to share the row does share it */
+/*
+ * F7: returns the mode to request for a row.  A hint is used only once, so that a session that goes
+ * back to shared locks stops excluding others.
+ */
 static uint8
 take_needed(uint64 key, uint8 mode)
 {
@@ -148,9 +154,9 @@ take_needed(uint64 key, uint8 mode)
 	return Max(mode, was.mode);
 }
 
-/* ---- circles ---- */
+/* ---- deadlock detection ---- */
 
-/* F4, in line */
+/* F4: has this session locked all its fenced rows exclusively, apart from the one that it is queued for? */
 static bool
 has_locked_all_exclusively(void)
 {
@@ -162,7 +168,7 @@ has_locked_all_exclusively(void)
 	return true;
 }
 
-/* F5 */
+/* F5: is a local session waiting for our locks, while it has a fence that we do not hold? */
 static bool
 holds_up_other_fences(void)
 {
@@ -191,9 +197,9 @@ holds_up_other_fences(void)
 	return found;
 }
 
-/* ---- in line ---- */
+/* ---- waiting in the leader's queue ---- */
 
-/* F2 */
+/* F2: returns the deadline for a wait that begins now */
 static TimestampTz
 deadline_from_now(void)
 {
@@ -203,8 +209,9 @@ deadline_from_now(void)
 }
 
 /*
- * Less than others wait with the same setting, so that an idle holder makes no COMMIT fail.
- * The leader's clock falls behind whenever its worker does not run (consensus/worker/clock.c).
+ * Returns how long a fence lasts.  This is shorter than the timeout of waiters with the same setting,
+ * so that an idle holder cannot make their COMMIT fail.  The margin is needed because the leader's
+ * clock falls behind whenever its worker is not running (consensus/worker/clock.c).
  */
 static int
 fence_lasts_ms(void)
@@ -212,7 +219,7 @@ fence_lasts_ms(void)
 	return row_fence_timeout - row_fence_timeout / 8;
 }
 
-/* Returns GRANTED, DEADLOCK, or REFUSED for all else */
+/* Waits for the leader's reply.  Returns GRANTED, DEADLOCK, or REFUSED for any other failure. */
 static MtmFenceState
 wait_for_answer(Oid relid, uint64 term, WaitPoint moment, TimestampTz deadline, uint64 *index)
 {
@@ -227,12 +234,12 @@ wait_for_answer(Oid relid, uint64 term, WaitPoint moment, TimestampTz deadline, 
 
 		if (state != MTM_FENCE_ASKED && state != MTM_FENCE_SENT)
 			return state;
-		/* the line goes with its leader */
+		/* Give up on timeout, or if the leader has changed, since its queue is lost with it */
 		if (now >= deadline || mtm_shared->term != term || mtm_shared->node_state != ORDER_NODE_ONLINE)
 			return MTM_FENCE_REFUSED;
 		if (now >= look_at)
 		{
-			/* a statement may go on without; COMMIT would be told to wait again */
+			/* F5: a statement can proceed without the fence, but a COMMIT would only be queued again */
 			if (holds_up_other_fences())
 			{
 				if (moment == IN_COMMIT)
@@ -246,7 +253,10 @@ wait_for_answer(Oid relid, uint64 term, WaitPoint moment, TimestampTz deadline, 
 	}
 }
 
-/* There is room for the key.  Returns as wait_for_answer(); unless GRANTED, F3 */
+/*
+ * Requests one more fence, for which "fences" must have room, and waits for it.  Returns the result of
+ * wait_for_answer().  Unless that is GRANTED, all our fences are released (F3).
+ */
 static MtmFenceState
 get_fence(Oid relid, uint64 key, uint8 mode, WaitPoint moment, TimestampTz deadline)
 {
@@ -261,7 +271,7 @@ get_fence(Oid relid, uint64 key, uint8 mode, WaitPoint moment, TimestampTz deadl
 	answer = wait_for_answer(relid, term, moment, deadline, &index);
 	if (answer != MTM_FENCE_GRANTED)
 	{
-		/* nobody expects BEGIN to fail */
+		/* F4: fail on a real deadlock, except in BEGIN, which applications do not expect to fail */
 		if (answer == MTM_FENCE_DEADLOCK && moment != BEFORE_SNAPSHOT && has_locked_all_exclusively())
 			raise_conflict(relid, CIRCLE_OF_NODES);
 		release_hot_row_locks();
@@ -287,14 +297,17 @@ mtm_row_fence_is_likely(Oid relid)
 		fences.n < WIRE_MAX_FENCE_KEYS && mtm_shared->node_state == ORDER_NODE_ONLINE;
 }
 
-/* Without status_lock: F1 */
+/*
+ * Does the leader support fence modes?  We read without status_lock, since a wrong answer is harmless
+ * (F1).
+ */
 static bool
 leader_knows_modes(void)
 {
 	return wire_version_of(mtm_shared->member[mtm_shared->leader].product_version) >= WIRE_FENCE_MODES_SINCE;
 }
 
-/* F8.  The statement began to wait at that time. */
+/* F8: waits for the applier to catch up.  "began" is when the statement started to wait for the fence. */
 static void
 let_applier_catch_up(TimestampTz began)
 {
@@ -309,7 +322,10 @@ mtm_row_fence(Oid relid, uint64 key, uint8 mode, bool shared)
 	const bool	fenced = mtm_row_modes_cover(&fences, fences.n, key, CERT_KEY_SHARE);
 	uint8		asked = mode;
 
-	/* with its lock but no fence, we would wait behind nodes that wait for sessions that wait for us */
+	/*
+	 * Request no new fence unless the row is hot, nor if we already hold its row lock.  In that case we
+	 * could queue behind other nodes that wait for local sessions, which in turn wait for us.
+	 */
 	if (!fenced && (shared || !mtm_contention_of_row(key, mode)))
 		return;
 	if (!leader_knows_modes())
@@ -323,7 +339,7 @@ mtm_row_fence(Oid relid, uint64 key, uint8 mode, bool shared)
 	else if (mtm_row_locks_has(key, CERT_KEY_SHARE))
 		note_needed(key, mode);
 
-	/* it may have no XID yet, and must hear of its end */
+	/* The transaction may have no XID yet, so make sure that our end-of-transaction cleanup runs */
 	mtm_involved = true;
 	if (!mtm_row_locks_want(key, mode))
 		raise_conflict(relid, CIRCLE_ON_THIS_NODE);
@@ -349,7 +365,7 @@ mtm_row_fence_in_commit(Oid relid, uint64 key, uint8 mode)
 		commit_deadline = deadline_from_now();
 	if (mtm_steady_time() >= commit_deadline)
 		raise_conflict(relid, TIME_IS_OVER);
-	/* if it had this one, that has run out */
+	/* If we already had a fence on this row, it has expired, so drop it from the list */
 	fences.n = 0;
 	for (int i = 0; i < had.n && fences.n < WIRE_MAX_FENCE_KEYS - 1; i++)
 	{
@@ -358,8 +374,9 @@ mtm_row_fence_in_commit(Oid relid, uint64 key, uint8 mode)
 	}
 
 	/*
-	 * There is one more attempt in any case: the other's fence may have gone, too.  After
-	 * DEADLOCK it may also wait again, for it has no fence left to close a circle with.
+	 * Whatever the result, the transaction is proposed once more, since the other node's fence may be
+	 * gone too.  After DEADLOCK it may also wait again, because it holds no fence that could cause
+	 * another one.
 	 */
 	if (get_fence(relid, key, mode, IN_COMMIT, commit_deadline) == MTM_FENCE_REFUSED)
 		commit_deadline = mtm_steady_time();
@@ -390,6 +407,10 @@ may_choose_isolation(Node *stmt)
 	return IsA(stmt, VariableSetStmt);
 }
 
+/*
+ * ProcessUtility hook.  After a BEGIN or SET that selects REPEATABLE READ or SERIALIZABLE, takes the
+ * fences of the previous, failed transaction before the snapshot is taken.
+ */
 void
 mtm_row_fence_utility(MtmUtility *call)
 {
@@ -416,7 +437,7 @@ mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId subid)
 	if (event != SUBXACT_EVENT_ABORT_SUB)
 		return;
 	mtm_row_locks_undo(subid);
-	/* nobody waits for the answer any more */
+	/* An error has interrupted our wait, so withdraw the request */
 	if (in_line)
 		release_hot_row_locks();
 }
@@ -425,7 +446,7 @@ void
 mtm_row_fence_end(bool in_log)
 {
 	retrying = !in_log && (retrying || fences.n > 0 || waited_in_vain);
-	/* F6 */
+	/* F6: the log entry has already released our fences at the leader */
 	if (in_log)
 	{
 		if (fences.n > 0)

@@ -1,16 +1,19 @@
 /*-------------------------------------------------------------------------
  *
  * row_locks.c
- *		Which fenced rows each session of this node has locked, and for which it waits.
+ *		Detects local deadlocks on hot rows, by tracking which of them each session has locked or waits
+ *		for.
  *
- * PostgreSQL finds a deadlock after deadlock_timeout.  Where the rows are fenced, all nodes
- * would wait for that, so row_fence.c asks here before each lock.  The fences themselves do
- * not tell: one may be taken before its lock, in a stronger mode, and outlives ROLLBACK TO.
+ * PostgreSQL detects a deadlock only after deadlock_timeout.  If the rows have hot-row locks
+ * ("fences"), all nodes would wait that long, so row_fence.c checks here before each row lock.  The
+ * fences themselves cannot be used for this: a fence may be taken before its row lock or in a stronger
+ * mode, and it survives ROLLBACK TO.
  *
- * K1. A list never claims more than is so: no lock that was not got or was undone, no stronger
- *	   mode.  It may claim less; PostgreSQL finds a circle that is missed.
- * K2. A session tells what it wants, then looks at the others.  Of two that close a circle at
- *	   once, one at least sees it.
+ * K1. A session's list never overstates its locks: it has none that was not acquired or was rolled
+ *	   back, and no stronger mode.  It may omit locks, since PostgreSQL detects any deadlock that we
+ *	   miss.
+ * K2. A session advertises the lock that it wants before it examines the other sessions.  If two
+ *	   sessions complete a cycle at the same time, at least one of them sees it.
  *
  *-------------------------------------------------------------------------
  */
@@ -23,17 +26,17 @@
 #include "base/node/node.h"
 #include "lock.h"
 
-/* Only its session writes it, with the mutex.  Others may read "waits" without, to pass it over. */
+/* Written only by its own session, under the mutex.  Others may read "waits" without it, to skip the slot. */
 typedef struct LockSlot
 {
 	slock_t		mutex;
-	bool		waits;			/* for the last of the rows; it has the others */
+	bool		waits;			/* waiting for the last of "rows", and holding the others */
 	MtmRowModes rows;
 } LockSlot;
 
-static LockSlot *slots = NULL;	/* by pgprocno */
+static LockSlot *slots = NULL;	/* indexed by pgprocno */
 
-/* This session's slot; NULL while the transaction has put nothing there */
+/* This session's slot, or NULL if the transaction has not used it */
 static LockSlot *mine = NULL;
 static SubTransactionId locked_in[WIRE_MAX_FENCE_KEYS];
 
@@ -46,7 +49,7 @@ keep_first(int n)
 	SpinLockRelease(&mine->mutex);
 }
 
-/* Does a session that waits for the last of these rows hold up who wants that lock? */
+/* Does a waiting session, which holds all but the last of these rows, block a request for this lock? */
 static bool
 holds_up(const MtmRowModes *rows, uint64 key, uint8 mode)
 {
@@ -72,13 +75,14 @@ read_if_waiting(LockSlot *slot, MtmRowModes *rows)
 	return waits;
 }
 
+/* Follows the wait-for graph from the lock that we want, and returns true if it leads back to us */
 static bool
 would_deadlock(uint64 key, uint8 mode)
 {
 	MtmRowModes wanted = {0};
 
 	mtm_row_modes_add(&wanted, key, mode);
-	pg_memory_barrier();		/* K2 */
+	pg_memory_barrier();		/* K2: advertise our request before reading other slots */
 	for (int w = 0; w < wanted.n; w++)
 	{
 		for (int procno = 0; procno < mtm_turn->n_slots; procno++)
@@ -133,7 +137,7 @@ mtm_row_locks_undo(SubTransactionId subid)
 
 	if (mine == NULL)
 		return;
-	/* its own subtransactions have higher numbers */
+	/* Drop the locks of this subtransaction and of its children, which have higher IDs */
 	for (n = mine->rows.n; n > 0 && locked_in[n - 1] >= subid; n--)
 		;
 	keep_first(n);
