@@ -17,7 +17,10 @@
  * known, replication/async_merge/ddl_outcome.c resolves the outcome, by the rules that
  * tests/sim/sim_agree.c states and tests.
  *
- *	 session.c		the coordinating session
+ *	 session.c		the coordinating session: takes the gates, and blocks writes (steps 1, 2 and 4)
+ *	 store.c		its commit protocol (step 5)
+ *	 connections.c	its connections to the nodes, and their cache
+ *	 lost_nodes.c	how it proceeds without nodes that are lost or removed
  *	 member.c		the functions that it calls on each node
  *	 related.c		finds the tables that must be blocked together
  *	 members.c		cluster membership
