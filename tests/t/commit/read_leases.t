@@ -222,4 +222,25 @@ for ([ $c, 'postgres', "the home's level" ], [ $other, 'app', 'its owner' ])
 	$other->everywhere_is($SHOW, 'strict 0', 'on all nodes');
 }
 
+# --- the majority is lost while output is held back ---
+
+$database = 'mydb';
+$holder = client(3, "SET multimaster.read_lease = '8s'", "SET multimaster.read_timeout = '300ms'");
+my ($stale_reader, $stale_writer) = map { client(2, 'SET multimaster.allow_stale_reads = on') } 1, 2;
+my $strict_reader = client(2);
+my $waiting = "SELECT count(*) FROM mtm.waits WHERE wait_event = 'MultimasterReadLease'";
+$watcher{2}->query("SET multimaster.$_") for 'read_consistency = local', 'allow_stale_reads = on';
+hang() or die "node 3 gets no lease\n";
+$stale_writer->put('Q', "COMMENT ON TABLE quiet IS 'newer'\0");
+poll_until(sub { $watcher{2}->query($waiting) == 1 }) or die "the commit is not held back\n";
+$_->put('Q', "SELECT my_node_id FROM mtm.status()\0") for $stale_reader, $strict_reader;
+poll_until(sub { $watcher{2}->query($waiting) == 3 }) or die "the queries are not held back\n";
+$c->kill(1);
+is($stale_reader->answer, '2 I', 'a session that accepts stale reads gets its result');
+is($stale_writer->answer, 'lost', 'but no acknowledgment of its commit');
+is($strict_reader->answer, 'lost', 'and another session gets no result');
+kill 'CONT', $worker;
+$c->start(1);
+$c->wait_online;
+
 done_testing();

@@ -292,6 +292,12 @@ is_left_to_gate(void)
 	return (mtm_session_is_closed() || mtm_shared->cut_off) && (!mtm_allow_stale_reads || prefers_stale_reads());
 }
 
+bool
+mtm_reads_are_stale(void)
+{
+	return mtm_allow_stale_reads && is_left_to_gate();
+}
+
 static bool
 can_do_without(void)
 {

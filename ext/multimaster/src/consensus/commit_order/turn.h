@@ -376,6 +376,8 @@ extern bool mtm_wait_applied(uint64 index, int64 timeout_ms);
 extern void mtm_wait_strong(void);
 /* The same, but it just returns after two seconds, or if the node does not serve or has never had a leader */
 extern void mtm_wait_strong_briefly(void);
+/* Has the session asked for stale reads, and would its next statement get them because this node does not serve? */
+extern bool mtm_reads_are_stale(void);
 /* monitoring.c: do these statements, which are valid SQL, only ask about the state of the server? */
 extern bool mtm_is_monitoring_text(const char *text);
 extern bool mtm_plan_reads_user_data(const PlannedStmt *plan);

@@ -14,7 +14,8 @@
  * Until that happens, each step here only tests one shared variable.
  *
  * If the wait fails, the buffer may hold a result that cannot be taken back, and the transaction may
- * have committed.  The only truthful answer is then to close the connection.
+ * have committed.  The only truthful answer is then to close the connection.  The exception is what a session
+ * with multimaster.allow_stale_reads has only read: a moment later, this node would have answered it at once.
  *
  *-------------------------------------------------------------------------
  */
@@ -44,6 +45,7 @@ static pg_atomic_uint32 *leased = NULL;
 static const PQcommMethods *next = NULL;
 static size_t buffered = SEND_BUFFER_BYTES; /* at most */
 static uint64 revealed = 0;
+static bool reveals_outcome = false;	/* of a commit or a lock, which no setting makes optional */
 static bool has_failed = false;
 
 /* Functions read large objects without a query.  0: the session has made no strong read. */
@@ -94,17 +96,18 @@ reveal(uint64 index)
 static bool
 may_send(void)
 {
-	if (revealed != 0 && !has_failed && !mtm_wait_stable(revealed))
+	if (revealed != 0 && !has_failed && !mtm_wait_stable(revealed) && (reveals_outcome || !mtm_reads_are_stale()))
 	{
 		has_failed = true;
 		ClientConnectionLost = true;
 		InterruptPending = true;
 		ereport(COMMERROR,
 				(errcode(ERRCODE_CONNECTION_FAILURE),
-				 errmsg("closing the connection because its result cannot be confirmed by the nodes that have a read lease"),
+				 errmsg("terminating connection because this node could not confirm the result with the other nodes"),
 				 errdetail("This node is not online, or the session was terminated.  Its transaction may have committed.")));
 	}
 	revealed = 0;
+	reveals_outcome = false;
 	return !has_failed;
 }
 
@@ -173,6 +176,7 @@ mtm_output_reveals(uint64 index)
 		return;
 	intercept();
 	reveal(index);
+	reveals_outcome = true;
 }
 
 /* ---- what statements reveal ---- */
