@@ -10,7 +10,7 @@ mandir ?= $(prefix)/share/man
 bashcompletiondir ?= $(prefix)/share/bash-completion/completions
 zshcompletiondir ?= $(prefix)/share/zsh/site-functions
 
-CLI_CFLAGS = -std=gnu2x -D_GNU_SOURCE -Wall -Wextra -Werror -Wmissing-prototypes -Wpointer-arith -Wshadow \
+CLI_CFLAGS = -std=gnu2x -D_GNU_SOURCE -Wall -Wextra -Wmissing-prototypes -Wpointer-arith -Wshadow \
 	-I$(shell $(PG_CONFIG) --includedir)
 LIBS = -L$(shell $(PG_CONFIG) --libdir) -lpq -lssl -lcrypto -ljansson
 SRCS := $(sort $(wildcard *.c */*.c))
@@ -26,7 +26,7 @@ mtm: $(OBJS)
 	$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $(OBJS) $(LIBS)
 
 %.o: %.c Makefile
-	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(EXTRA_CFLAGS) -MMD -MP -c -o $@ $<
+	$(CC) $(CFLAGS) $(CLI_CFLAGS) $(COPT) $(EXTRA_CFLAGS) -MMD -MP -c -o $@ $<
 
 # PostgreSQL provides its checksum algorithm as a header, for programs like this
 standby/page_checksums.o: CLI_CFLAGS += -isystem $(shell $(PG_CONFIG) --includedir-server) -ftree-vectorize

@@ -2,7 +2,7 @@
 # the extension, the unit tests and the simulator link.
 CC ?= cc
 CFLAGS ?= -O2 -g
-CORE_CFLAGS = -std=c2x -fPIC -fvisibility=hidden -Wall -Wextra -Werror -Wmissing-prototypes \
+CORE_CFLAGS = -std=c2x -fPIC -fvisibility=hidden -Wall -Wextra -Wmissing-prototypes \
 	-Wpointer-arith -Wshadow -Wno-unused-parameter
 SRCS := $(sort $(wildcard */*.c))
 OBJS := $(SRCS:.c=.o)
@@ -18,7 +18,7 @@ libmtmcore.a: $(OBJS)
 base/crc32c.o: CORE_CFLAGS += $(PGPORT_CFLAGS)
 
 %.o: %.c Makefile
-	$(CC) $(CFLAGS) $(CORE_CFLAGS) $(EXTRA_CFLAGS) -MMD -MP -c -o $@ $<
+	$(CC) $(CFLAGS) $(CORE_CFLAGS) $(COPT) $(EXTRA_CFLAGS) -MMD -MP -c -o $@ $<
 
 -include $(OBJS:.o=.d)
 

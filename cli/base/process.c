@@ -16,6 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -75,8 +76,11 @@ close_other_files(void)
 {
 	long		most = sysconf(_SC_OPEN_MAX);
 
-	if (close_range(3, ~0U, 0) == 0)
+	/* The C library has close_range() only since version 2.34. */
+#ifdef SYS_close_range
+	if (syscall(SYS_close_range, 3, ~0U, 0) == 0)
 		return;
+#endif
 	for (int fd = 3; fd < most; fd++)
 		close(fd);
 }

@@ -14,7 +14,7 @@ PG_CPPFLAGS = -MMD -MP -Isrc -I../.. -I$(libpq_srcdir) -Wno-declaration-after-st
 # dynamic linker's table; PostgreSQL sees to that only from 16 on.
 PG_CFLAGS = -std=gnu2x -fno-semantic-interposition -fno-plt
 SHLIB_LINK_INTERNAL = $(libpq)
-SHLIB_LINK = -Wl,-Bsymbolic-functions $(CORE)/libmtmcore.a -lcrypto -llz4 -lmicrohttpd
+SHLIB_LINK = -Wl,-Bsymbolic-functions $(CORE)/libmtmcore.a -lcrypto -llz4 -lmicrohttpd -pthread -ldl -lrt
 EXTRA_CLEAN = $(OBJS:.o=.d)
 
 PG_CONFIG ?= pg_config

@@ -25,7 +25,7 @@ PG_CPPFLAGS = -MMD -MP -I$(MULTIMASTER) -I../.. -I$(libpq_srcdir) -Wno-declarati
 PG_CFLAGS = -std=gnu2x
 SHLIB_LINK_INTERNAL = $(libpq)
 # a server may have both libraries in one process: each uses its own functions
-SHLIB_LINK = $(CORE)/libmtmcore.a -Wl,-Bsymbolic
+SHLIB_LINK = $(CORE)/libmtmcore.a -Wl,-Bsymbolic -pthread -lrt
 
 PG_CONFIG ?= pg_config
 override with_llvm = no
