@@ -111,7 +111,7 @@ for my $table ('event', 'late')
 	$holder->query($_) for 'BEGIN', "INSERT INTO $table VALUES (21)";
 	my @indexes = in_one_batch(map { "INSERT INTO $table VALUES ($_)" } 20 .. 22);
 	$holder->state('COMMIT');
-	like($holder->{answer}, qr/40001.*Log entry $indexes[1] of node 1/s, "$table: who holds a key is told which entry needed it");
+	like($holder->{answer}, qr/40001.*node 1 that committed first \(log entry $indexes[1]\)/s, "$table: who holds a key is told which entry needed it");
 	$holder->state('ROLLBACK');
 }
 

@@ -717,7 +717,7 @@ mtm_peer_position(PG_FUNCTION_ARGS)
 	if (node < 1 || node > MTM_MAX_NODES || members[node].id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("there is not a node %d", node),
+				 errmsg("there is no node %d", node),
 				 errhint("See mtm.members.")));
 	conn = connect_to(members[node].conninfo, psprintf("node %d", node));
 	position = mtm_remote_query(conn, "SELECT mtm.journal_position()", 0, NULL, &error);

@@ -132,7 +132,7 @@ mtm_wait_for_node(PG_FUNCTION_ARGS)
 	mtm_journal_load();
 	node = PG_GETARG_INT32(0);
 	if (node < 1 || node > MTM_MAX_NODES || mtm_shared->member[node].id == 0)
-		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("there is not a node %d", node), errhint("See mtm.members.")));
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("there is no node %d", node), errhint("See mtm.members.")));
 	if (!mtm_wait_merged(node, PG_GETARG_INT64(1), PG_ARGISNULL(2) ? -1 : Max(0, mtm_timeout_ms(PG_GETARG_INTERVAL_P(2)))))
 		PG_RETURN_BOOL(false);
 	if (snapshot_may_lack(&awaited[node], PG_GETARG_INT64(1)))

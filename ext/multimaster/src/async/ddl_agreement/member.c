@@ -353,7 +353,7 @@ mtm_merge_from(PG_FUNCTION_ARGS)
 	if (node < 1 || node > MTM_MAX_NODES)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("there is not a node %d", node)));
+				 errmsg("there is no node %d", node)));
 	while (!mtm_wait_merged(node, PG_GETARG_INT64(1), LOOK_MS))
 	{
 		if (mtm_journal->merge_fails || mtm_own_statement_is_unsettled() || mtm_steady_time() >= until)

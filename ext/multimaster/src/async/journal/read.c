@@ -460,7 +460,7 @@ mtm_wait_for_news(PG_FUNCTION_ARGS)
 	if (node < 1 || node > MTM_MAX_NODES)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("there is not a node %d", node)));
+				 errmsg("there is no node %d", node)));
 
 	/* Commit to release our snapshot, which would hold back pruning and VACUUM while we wait */
 	if (SPI_connect_ext(SPI_OPT_NONATOMIC) != SPI_OK_CONNECT)

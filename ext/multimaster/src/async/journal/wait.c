@@ -131,7 +131,7 @@ check_node(int node)
 	if (node < 1 || node > MTM_MAX_NODES || mtm_shared->member[node].id == 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
-				 errmsg("there is not a node %d", node),
+				 errmsg("there is no node %d", node),
 				 errhint("See mtm.members.")));
 }
 

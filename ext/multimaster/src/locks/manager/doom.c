@@ -161,8 +161,8 @@ doom_detail(void)
 
 	if (doom_index == 0)
 		return _("Replicated changes or DDL needed a lock that this transaction held.");
-	snprintf(detail, sizeof(detail), _("Log entry %llu of node %d, ordered before this transaction, needed a lock that it held."),
-			 (unsigned long long) doom_index, doom_origin);
+	snprintf(detail, sizeof(detail), _("A transaction of node %d that committed first (log entry %llu) needed a lock that this transaction held."),
+			 doom_origin, (unsigned long long) doom_index);
 	return detail;
 }
 

@@ -142,7 +142,7 @@ require_tracking(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 				 errmsg("could not serialize access due to read/write dependencies among transactions"),
-				 errdetail("The snapshot was taken while only another node was using SERIALIZABLE, and could not be replaced."),
+				 errdetail("This node had only just begun to run SERIALIZABLE transactions."),
 				 errhint("The transaction might succeed if retried.")));
 }
 
@@ -407,7 +407,7 @@ mtm_serial_attach(struct wire_entry *e, const struct cert_key *keys)
 	if (room / 2 < BOX_MIN_SIZE)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
-				 errmsg("transaction has too many keys to be SERIALIZABLE across nodes"),
+				 errmsg("transaction has changed or locked too many rows to be SERIALIZABLE across nodes"),
 				 errhint("Split the work into several transactions.")));
 	room = Min(room, MAX_BYTES);
 	/* an encoded box is at most twice as large as its struct, and the marks get half of the room */
@@ -452,9 +452,10 @@ mtm_serial_raise_conflict(uint64 table, uint64 index)
 			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 			 errmsg("could not serialize access due to read/write dependencies among transactions"),
 			 name != NULL ?
-			 errdetail("Log entry %llu changed a part of table \"%s\" that this transaction has read.",
+			 errdetail("A transaction that committed first (log entry %llu) changed a part of table \"%s\" that this transaction has read.",
 					   (unsigned long long) index, name) :
-			 errdetail("Log entry %llu changed data that this transaction may have read.", (unsigned long long) index),
+			 errdetail("A transaction that committed first (log entry %llu) changed data that this transaction may have read.",
+					   (unsigned long long) index),
 			 errhint("The transaction might succeed if retried.")));
 }
 

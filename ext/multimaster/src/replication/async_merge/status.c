@@ -146,7 +146,7 @@ mtm_exchange_sentence(void)
 		else if (!members[i].connected)
 		{
 			away++;
-			appendStringInfo(&text, "  Node %d was %s.", i, e.answered_at[i] == 0 ? "no contact since this server started" :
+			appendStringInfo(&text, "  Node %d was %s.", i, e.answered_at[i] == 0 ? "not reachable since this server started" :
 							 psprintf("last heard at %s", timestamptz_to_str(e.answered_at[i])));
 		}
 		else if (e.confirmed[i] < e.own_newest &&

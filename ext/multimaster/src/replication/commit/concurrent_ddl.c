@@ -264,9 +264,9 @@ mtm_past_ddl_raise_rows(Oid relid, uint64 index)
 			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 			 errmsg("could not serialize access due to concurrent update on another node"),
 			 table != NULL ?
-			 errdetail("DDL was committed in log entry %llu, and has changed a function that an index of table \"%s\" uses, or an object that its rows name.",
+			 errdetail("Concurrent DDL (log entry %llu) has changed a function that an index of table \"%s\" uses, or an object that its rows name.",
 					   (unsigned long long) index, table) :
-			 errdetail("A row conflicts with log entry %llu.", (unsigned long long) index),
+			 errdetail("A row conflicts with a transaction that committed first (log entry %llu).", (unsigned long long) index),
 			 errhint("The transaction might succeed if retried.")));
 }
 

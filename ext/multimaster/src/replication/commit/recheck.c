@@ -52,8 +52,8 @@ raise_conflict(uint64 hash, uint64 index)
 			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 			 errmsg("could not serialize access due to concurrent update on another node"),
 			 table != NULL ?
-			 errdetail("A row of table \"%s\" conflicts with log entry %llu.", table, (unsigned long long) index) :
-			 errdetail("The transaction conflicts with log entry %llu.", (unsigned long long) index),
+			 errdetail("A row of table \"%s\" conflicts with a transaction that committed first (log entry %llu).", table, (unsigned long long) index) :
+			 errdetail("The transaction conflicts with a transaction that committed first (log entry %llu).", (unsigned long long) index),
 			 errhint("The transaction might succeed if retried.")));
 }
 

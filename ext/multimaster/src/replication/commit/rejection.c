@@ -61,7 +61,7 @@ mtm_raise_rejection(const MtmTxnSlot *slot, const struct cert_key *keys, unsigne
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 				 errmsg("could not serialize access due to concurrent update on another node"),
-				 errdetail("The transaction is older than the certification window of the leader."),
+				 errdetail("The leader no longer remembers all changes since this transaction began."),
 				 errhint("The transaction might succeed if retried.  Consider raising multimaster.max_log_size and multimaster.certification_memory.")));
 	}
 	if (slot->reject_reason == WIRE_REJECT_MALFORMED)
@@ -89,7 +89,7 @@ mtm_raise_rejection(const MtmTxnSlot *slot, const struct cert_key *keys, unsigne
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 				 errmsg("could not serialize access due to concurrent update on another node"),
-				 errdetail("A row of table \"%s\" conflicts with log entry %llu.",
+				 errdetail("A row of table \"%s\" conflicts with a transaction that committed first (log entry %llu).",
 						   get_rel_name(relid), (unsigned long long) slot->reject_index),
 				 errhint("The transaction might succeed if retried.")));
 	ereport(ERROR,
@@ -98,7 +98,7 @@ mtm_raise_rejection(const MtmTxnSlot *slot, const struct cert_key *keys, unsigne
 			 (slot->reject_hash == MTM_KEY_DDL || mtm_db_is_roles_key(slot->reject_hash)) && mtm_key_set_has_ddl() ?
 			 errdetail("This transaction's DDL conflicts with the DDL or the prepared transaction in log entry %llu.",
 					   (unsigned long long) slot->reject_index) :
-			 errdetail("A row conflicts with log entry %llu.",
+			 errdetail("A row conflicts with a transaction that committed first (log entry %llu).",
 					   (unsigned long long) slot->reject_index),
 			 errhint("The transaction might succeed if retried.")));
 }
