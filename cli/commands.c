@@ -40,8 +40,8 @@ const struct option_def mtm_options[OPT_COUNT] = {
 		.help = "read the password of the nodes' role from the first line of this file, or of the standard input with - (default: generate one)"},
 	[OPT_NODES_FROM] = {"nodes-from", 0, "CIDR",
 		.help = "network to allow in pg_hba.conf for nodes added later, for example 10.0.0.0/24"},
-	[OPT_CLUSTER_MODE] = {"mode", 0, "MODE", .choices = "synchronous eventual",
-		.help = "replication mode: synchronous, or eventual for asynchronous replication (default: synchronous)"},
+	[OPT_CLUSTER_MODE] = {"mode", 0, "MODE", .choices = "synchronous asynchronous eventual",
+		.help = "replication mode: synchronous, or asynchronous, which is also called eventual (default: synchronous)"},
 	[OPT_STANDARD] = {"standard", 0,
 		.help = "create a standard cluster (recommended): strict-leased consistency, all databases, the HTTP endpoint, and failover slots if wal_level is logical"},
 	[OPT_KEEP_LOCAL] = {"keep-local", 0, .help = "proceed although some existing databases cannot be replicated"},
@@ -94,6 +94,7 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_NEW_CLUSTER] = {"new-cluster", 0, .help = "make the server the first node of a cluster like its former one"},
 	[OPT_OVERWRITE] = {"overwrite", 0, .help = "replace a file that mtm did not generate, or that has been edited"},
 	[OPT_DRY_RUN] = {"dry-run", 0, .help = "show what would be done, without changing anything"},
+	[OPT_IF_NOT_EXISTS] = {"if-not-exists", 0, .help = "succeed without a change if an earlier run has already created it"},
 	[OPT_YES] = {"yes", 'y', .help = "do not ask for confirmation"},
 	[OPT_WRITE] = {"write", 'w', "FILE", .help = "validate the configuration and write it to this file"},
 	[OPT_DIFF] = {"diff", 0, "FILE",
@@ -240,12 +241,12 @@ static const struct command sandbox_commands[] = {
 		.example =
 		"mtm sandbox create /tmp/demo --standard\n"
 		"mtm sandbox create /tmp/two --standard --referee\n"
-		"mtm sandbox create /tmp/apart --nodes 2 --mode eventual\n"
+		"mtm sandbox create /tmp/apart --nodes 2 --mode asynchronous\n"
 		"mtm sandbox create /tmp/five --nodes 5 --port 7600 --set work_mem=16MB\n"
 		"mtm sandbox create /tmp/watched --http-port 8200\n"
 		"mtm sandbox create /tmp/demo --standard --proxy",
 		.arguments = {{"DIR", ARG_DIR, .help = "the directory to create"}},
-		.options = {OPT_STANDARD, OPT_NODES, OPT_REFEREE, OPT_CLUSTER_MODE, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_PORT, OPT_HTTP_PORT, OPT_DATABASE, OPT_SET, OPT_PGBIN, OPT_PROXY, OPT_BALANCE, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
+		.options = {OPT_STANDARD, OPT_NODES, OPT_REFEREE, OPT_CLUSTER_MODE, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_PORT, OPT_HTTP_PORT, OPT_DATABASE, OPT_SET, OPT_PGBIN, OPT_PROXY, OPT_BALANCE, OPT_TIMEOUT, OPT_KEEP, OPT_IF_NOT_EXISTS, OPT_QUIET, OPT_HELP},
 		.run = run_sandbox_create,
 	},
 	{

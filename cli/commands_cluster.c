@@ -56,7 +56,7 @@ const struct command cluster_commands[] = {
 		"required values and the planned changes. After you confirm, it applies the\n"
 		"changes, restarts servers where necessary, and returns when all nodes are\n"
 		"online. It is safe to run the command again: it resumes where it stopped, or\n"
-		"reports that the cluster already exists.\n"
+		"reports that the cluster already exists, even without --if-not-exists.\n"
 		"\n"
 		"Each CONNINFO must connect as a superuser and must not contain a password.\n"
 		"The password is taken from PGPASSWORD or the password file, or prompted for.\n"
@@ -96,7 +96,7 @@ const struct command cluster_commands[] = {
 		"mtm cluster create --standard main=\"host=10.0.0.1 dbname=shop\" \\\n"
 		"    --nodes-from 10.0.0.0/24",
 		.arguments = {{"NAME=CONNINFO", ARG_WORD, .many = true, .help = "a name for the server and a superuser connection string"}},
-		.options = {OPT_STANDARD, OPT_REFEREE_AT, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_DRY_RUN, OPT_YES, OPT_NODES_ROLE, OPT_PASSWORD_FILE, OPT_NODES_FROM, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
+		.options = {OPT_STANDARD, OPT_REFEREE_AT, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_DRY_RUN, OPT_IF_NOT_EXISTS, OPT_YES, OPT_NODES_ROLE, OPT_PASSWORD_FILE, OPT_NODES_FROM, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_cluster_create,
 	},
 	{
@@ -142,7 +142,7 @@ const struct command cluster_commands[] = {
 		"mtm cluster restart --pending -d mydb --haproxy /run/haproxy/admin.sock \\\n"
 		"    --pgbouncer \"host=10.0.0.9 port=6432 user=pgbouncer\"\n"
 		"mtm cluster restart -d mydb \\\n"
-		"    --restart-command \"ssh root@%h systemctl restart postgresql@15-main\"",
+		"    --restart-command \"ssh root@%h systemctl restart postgresql@18-main\"",
 		.options = {OPT_PENDING, OPT_RESTART_COMMAND, DRAIN_OPTIONS, OPT_DISCONNECT_IDLE, OPT_IGNORE_SESSIONS, OPT_ALLOW_DOWNTIME,
 			OPT_DRY_RUN, OPT_QUIET, OPT_HELP},
 		.run = run_cluster_restart,

@@ -25,7 +25,7 @@ const struct command cert_commands[] = {
 		"client, and keep ca.key private.",
 		.example = "mtm cert init-ca /etc/mtm/pki",
 		.arguments = {PKI_DIR},
-		.options = {OPT_DAYS, OPT_CA_NAME, OPT_QUIET, OPT_HELP},
+		.options = {OPT_DAYS, OPT_CA_NAME, OPT_IF_NOT_EXISTS, OPT_QUIET, OPT_HELP},
 		.run = run_cert_init_ca,
 	},
 	{
@@ -41,9 +41,9 @@ const struct command cert_commands[] = {
 		"permissions, and the server is reloaded. If the server's settings refer to\n"
 		"other files, as they do on Debian, the settings are updated.",
 		.example = "mtm cert issue /etc/mtm/pki db1 --host db1.example.com --host 10.0.0.1\n"
-		"mtm cert issue /etc/mtm/pki db2 --install /var/lib/postgresql/15/main",
+		"mtm cert issue /etc/mtm/pki db2 --install /var/lib/postgresql/18/main",
 		.arguments = {PKI_DIR, CERT_NAME},
-		.options = {OPT_HOST, OPT_DAYS, OPT_INSTALL, OPT_QUIET, OPT_HELP},
+		.options = {OPT_HOST, OPT_DAYS, OPT_INSTALL, OPT_IF_NOT_EXISTS, OPT_QUIET, OPT_HELP},
 		.run = run_cert_issue,
 	},
 	{
@@ -53,10 +53,23 @@ const struct command cert_commands[] = {
 		"Creates a new key and certificate for the same host names. With --install,\n"
 		"the server uses them immediately for new connections. Existing connections\n"
 		"are not affected.",
-		.example = "mtm cert rotate /etc/mtm/pki db1 --install /var/lib/postgresql/15/main",
+		.example = "mtm cert rotate /etc/mtm/pki db1 --install /var/lib/postgresql/18/main",
 		.arguments = {PKI_DIR, CERT_NAME},
 		.options = {OPT_DAYS, OPT_INSTALL, OPT_QUIET, OPT_HELP},
 		.run = run_cert_rotate,
+	},
+	{
+		.name = "install",
+		.summary = "install an issued certificate in a server",
+		.description =
+		"Does what --install does, for files that were issued on another machine. DIR\n"
+		"needs only NAME.key, NAME.crt and ca.crt, so the CA's key can stay off the\n"
+		"servers. Files that do not belong together are refused.",
+		.example = "mtm cert install /root/pki db1 /var/lib/postgresql/18/main",
+		.arguments = {{"DIR", ARG_DIR, .help = "directory with the copied files"}, CERT_NAME,
+			{"DATADIR", ARG_DIR, .help = "data directory of the server"}},
+		.options = {OPT_QUIET, OPT_HELP},
+		.run = run_cert_install,
 	},
 	{
 		.name = "list",
@@ -107,7 +120,7 @@ const struct command standby_commands[] = {
 		"mtm standby create --from 2 -d \"host=10.0.0.1 dbname=mydb\" --dir /srv/s2",
 		.options = {OPT_FROM, OPT_DIR, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY, OPT_SLOT, OPT_WAL_ARCHIVE, OPT_SYNC,
 			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE,
-			OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_QUIET, OPT_HELP},
+			OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_IF_NOT_EXISTS, OPT_QUIET, OPT_HELP},
 		.run = run_standby_create,
 	},
 	{
@@ -121,7 +134,7 @@ const struct command standby_commands[] = {
 		"\n"
 		"The exit code is 0 if replication works, 4 if it has stopped or is too slow,\n"
 		"and 8 if the server is no longer a standby of that primary.",
-		.example = "mtm standby verify --dir /var/lib/postgresql/15/standby",
+		.example = "mtm standby verify --dir /var/lib/postgresql/18/standby",
 		.options = {OPT_DIR, OPT_FROM, OPT_DBNAME, OPT_TIMEOUT, OPT_FORMAT, OPT_JSON, OPT_HELP},
 		.run = run_standby_verify,
 	},
@@ -138,7 +151,7 @@ const struct command standby_commands[] = {
 		"A promoted standby of a cluster node is a standalone server with that node's\n"
 		"data. With --new-cluster and --host, it instead becomes the first node of a\n"
 		"new cluster, which has the former one's choices, settings and backups.",
-		.example = "mtm standby promote --dir /var/lib/postgresql/15/standby",
+		.example = "mtm standby promote --dir /var/lib/postgresql/18/standby",
 		.options = {OPT_DIR, OPT_NEW_CLUSTER, OPT_NODE_HOST, OPT_NODES_FROM, OPT_PASSWORD_FILE, OPT_IGNORE_PRIMARY, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_promote,
 	},
@@ -159,7 +172,7 @@ const struct command standby_commands[] = {
 		"\"mtm standby create\", except that the server keeps its listen addresses. A\n"
 		"server managed by Debian's postgresql-common keeps its configuration.",
 		.example = "mtm standby rejoin --from \"host=db2 user=postgres\" \\\n"
-		"    --dir /var/lib/postgresql/15/main --tls --ca ca.crt --slot",
+		"    --dir /var/lib/postgresql/18/main --tls --ca ca.crt --slot",
 		.options = {OPT_FROM, OPT_DIR, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY, OPT_SLOT, OPT_WAL_ARCHIVE,
 			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE,
 			OPT_PGBIN, OPT_ALLOW_ONLINE, OPT_REPLACE_DIRECTORY, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
@@ -204,7 +217,7 @@ const struct command standby_commands[] = {
 		"The command refuses to remove a server that has been promoted. With --force,\n"
 		"it continues even if the primary cannot be reached, and lists what remains\n"
 		"to be removed there.",
-		.example = "mtm standby remove --dir /var/lib/postgresql/15/standby",
+		.example = "mtm standby remove --dir /var/lib/postgresql/18/standby",
 		.options = {OPT_DIR, OPT_ALLOW_PROMOTED, OPT_IGNORE_PRIMARY, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_standby_remove,
 	},

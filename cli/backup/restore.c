@@ -87,6 +87,8 @@ restore_make_directories(const struct restore *r)
 	const char *argv[] = {"install", "-dm700", "-o", text_format("%u", r->s.owner), r->s.dir, r->s.side, NULL};
 	const char *error;
 
+	if (!directory_make_parents(r->s.dir))
+		return MTM_EXIT_CONFIG;
 	return process_capture(argv, &error) == 0 ? MTM_EXIT_OK : fail(MTM_EXIT_CONFIG, "could not create the data directory: %s", error);
 }
 

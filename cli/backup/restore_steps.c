@@ -7,7 +7,10 @@
  */
 #include "restore.h"
 
+#include <libgen.h>
+#include <pwd.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "../base/clock.h"
 #include "../base/escape.h"
@@ -129,6 +132,10 @@ explain_scratch(const struct restore *r, PGconn *conn)
 {
 	const char *prepared = connection_value(conn, "SELECT string_agg(format('%L in database %I', gid, database), ', ') FROM pg_prepared_xacts",
 											0, STANDBY_ANSWER_MS);
+	const struct passwd *owner = getpwuid(r->s.owner);
+
+	/* The owner cannot remove a directory that root has created for it in a place such as /srv. */
+	const bool	needs_root = owner != NULL && access(dirname(text_copy(r->s.dir)), W_OK) != 0;
 
 	if (prepared != NULL)
 	{
@@ -140,9 +147,10 @@ explain_scratch(const struct restore *r, PGconn *conn)
 		   "  psql -X %1$s -d DATABASE -c 'COPY NAME TO STDOUT' | psql -X -d NODE -c 'COPY NAME FROM STDIN'\n"
 		   "To bring back a dropped table:\n  pg_dump %1$s -d DATABASE -t NAME | psql -X -1 -v ON_ERROR_STOP=1 -d NODE\n"
 		   "To bring back a dropped database:\n  pg_dump %1$s -d DATABASE --create | psql -X -v ON_ERROR_STOP=1 -d NODE\n"
-		   "To remove the scratch server:\n  %2$s/pg_ctl -D %3$s stop && rm -r %3$s %3$s.mtm\n",
+		   "To remove the scratch server%4$s:\n  %5$s%2$s/pg_ctl -D %3$s stop && rm -r %3$s %3$s.mtm\n",
 		   text_format("-h %s -p %s -U %s", text_command_word(r->s.side), PQport(conn), text_command_word(PQuser(conn))),
-		   text_command_word(r->s.pgbin), text_command_word(r->s.dir));
+		   text_command_word(r->s.pgbin), text_command_word(r->s.dir), needs_root ? ", as root" : "",
+		   needs_root ? text_format("runuser -u %s -- ", text_command_word(owner->pw_name)) : "");
 }
 
 /* The node file has the members of the time when the node joined, and mtm.standby_state those of the target, without passwords */

@@ -70,6 +70,20 @@ is_dots(const char *name)
 }
 
 const char *
+path_for_directory(const char *path)
+{
+	const char *parent = dirname(text_copy(path));
+	const char *base = basename(text_copy(path));
+	struct stat st;
+
+	/* ".." has no meaning below a directory that does not exist */
+	if (lstat(parent, &st) == 0 || errno != ENOENT || is_dots(base))
+		return path_absolute(path);
+	parent = path_for_directory(parent);
+	return parent ? text_format("%s/%s", parent, base) : NULL;
+}
+
+const char *
 path_resolved(const char *path)
 {
 	char	   *real = path[0] != '/' ? realpath(path, NULL) : NULL;
@@ -387,6 +401,34 @@ directory_make(const char *path)
 		return true;
 	fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", path, strerror(errno));
 	return false;
+}
+
+bool
+directory_make_parents(const char *path)
+{
+	const char *parent = dirname(text_copy(path));
+	struct stat above;
+	int			fd;
+	bool		ok;
+
+	if (stat(parent, &above) == 0 || errno != ENOENT)
+		return true;
+	if (!directory_make_parents(parent))
+		return false;
+	if (mkdir(parent, 0755) != 0)
+		ok = errno == EEXIST;
+	else
+	{
+		/* The server's user must be able to pass through it, whatever root's umask is. */
+		fd = open(parent, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+		ok = fd >= 0 && fchmod(fd, 0755) == 0 &&
+			(geteuid() != 0 || (fstatat(fd, "..", &above, 0) == 0 && fchown(fd, above.st_uid, above.st_gid) == 0));
+		if (fd >= 0)
+			close(fd);
+	}
+	if (!ok)
+		fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", parent, strerror(errno));
+	return ok;
 }
 
 bool

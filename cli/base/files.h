@@ -18,6 +18,8 @@
 
 /* Absolute, without symbolic links in the part that exists.  NULL: an error was printed */
 extern const char *path_absolute(const char *path);
+/* Likewise for a directory whose parents may not exist yet either */
+extern const char *path_for_directory(const char *path);
 /* The name of an existing file, in a form that survives chdir(); any other text is returned as it is */
 extern const char *path_resolved(const char *path);
 /* false also when it cannot be read */
@@ -64,6 +66,8 @@ extern void directory_retire(const char *path);
 /* These print an error when they return false. */
 /* An existing directory is accepted */
 extern bool directory_make(const char *path);
+/* Creates the missing directories above a path.  For root, each gets the owner of the directory that contains it. */
+extern bool directory_make_parents(const char *path);
 /* A file, a link or a whole tree; a missing one is accepted */
 extern bool path_remove(const char *path);
 /* Also between file systems.  If the target exists, it is kept under a numbered name. */

@@ -53,6 +53,18 @@ progress(const char *fmt,...)
 	va_end(args);
 }
 
+enum mtm_exit
+nothing_changed(const char *fmt,...)
+{
+	va_list		args;
+
+	va_start(args, fmt);
+	if (!quiet_mode)
+		print_message("nothing changed: ", fmt, args);
+	va_end(args);
+	return MTM_EXIT_OK;
+}
+
 void
 warning(const char *fmt,...)
 {

@@ -24,6 +24,8 @@ extern void message_set_quiet(bool quiet);
 extern void message_set_output(FILE *output);
 
 extern void progress(const char *fmt,...) PRINTF_LIKE(1, 2);
+/* A progress message that begins with "nothing changed: ", which playbooks look for.  Returns MTM_EXIT_OK. */
+extern enum mtm_exit nothing_changed(const char *fmt,...) PRINTF_LIKE(1, 2);
 extern void warning(const char *fmt,...) PRINTF_LIKE(1, 2);
 extern void hint(const char *fmt,...) PRINTF_LIKE(1, 2);
 

@@ -139,6 +139,23 @@ cert_read(const char *path, struct cert_facts *facts, const char **error)
 	return false;
 }
 
+bool
+cert_has_key(const char *crt_path, const char *key_path)
+{
+	BIO		   *crt_file = BIO_new_file(crt_path, "rb");
+	BIO		   *key_file = BIO_new_file(key_path, "rb");
+	X509	   *cert = crt_file ? PEM_read_bio_X509_AUX(crt_file, NULL, NULL, "") : NULL;
+	EVP_PKEY   *key = key_file ? PEM_read_bio_PrivateKey(key_file, NULL, NULL, "") : NULL;
+	const bool	matches = cert != NULL && key != NULL && X509_check_private_key(cert, key) == 1;
+
+	EVP_PKEY_free(key);
+	X509_free(cert);
+	BIO_free(key_file);
+	BIO_free(crt_file);
+	ERR_clear_error();
+	return matches;
+}
+
 int
 cert_days_left(const struct cert_facts *facts)
 {

@@ -37,6 +37,8 @@ extern bool openssl_run(const char *const *argv);
 extern bool cert_read(const char *path, struct cert_facts *facts, const char **error);
 /* Reads the first PEM certificate in a string.  false: there is none */
 extern bool cert_parse(const char *text, struct cert_facts *facts);
+/* Is this file the private key of that certificate? */
+extern bool cert_has_key(const char *crt_path, const char *key_path);
 /* "until DATE (N days)", "expired on DATE", "not valid before DATE" */
 extern const char *cert_validity(const struct cert_facts *facts);
 extern int	cert_days_left(const struct cert_facts *facts);	/* negative: expired */
@@ -49,7 +51,5 @@ extern bool cert_name_ok(const char *name);
  * NAME.crt; names is a subjectAltName in openssl's syntax.
  */
 extern enum mtm_exit cert_make(const char *dir, const char *name, const char *names, int days);
-/* Copies pair and authority into a data directory, and has its server read them */
-extern enum mtm_exit cert_install(const char *dir, const char *name, const char *data_dir);
 
 #endif							/* CERT_H */

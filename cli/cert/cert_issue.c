@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * cert_issue.c
- *		mtm cert init-ca, issue and rotate
+ *		mtm cert init-ca, issue, rotate and install
  *
  *-------------------------------------------------------------------------
  */
@@ -120,9 +120,13 @@ run_cert_init_ca(const struct invocation *inv)
 
 	if (!option_int(inv, OPT_DAYS, CA_DAYS, 1, MAX_DAYS, &days) || !cert_name_ok(name))
 		return MTM_EXIT_USAGE;
+	if (!directory_make_parents(dir))
+		return MTM_EXIT_CONFIG;
 	if (mkdir(dir, 0755) != 0 && errno != EEXIST)
 		return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", dir, strerror(errno));
 	remove_half_pair(key, crt, new_key, new_crt);
+	if (option_given(inv, OPT_IF_NOT_EXISTS) && cert_has_key(crt, key) && cert_read(crt, &facts, &error))
+		return nothing_changed("%s is already the certificate authority %s, %s", crt, facts.subject, cert_validity(&facts));
 	if (exists(key) || exists(crt))
 	{
 		fail(MTM_EXIT_REFUSED, "a certificate authority already exists in %s", dir);
@@ -328,7 +332,31 @@ add_authority(const char *dir, const char *data_dir)
 	return true;
 }
 
-enum mtm_exit
+/* Does the data directory have a copy of this file, alone or among others? */
+static bool
+has_copy(const char *path, const char *installed)
+{
+	const char *text = file_read(path, true);
+	const char *there = file_read(installed, true);
+
+	return text != NULL && there != NULL && strstr(there, text) != NULL;
+}
+
+static bool
+is_installed(const char *dir, const char *name, const char *data_dir)
+{
+	const char *crt = server_setting(data_dir, "ssl_cert_file");
+	const char *key = server_setting(data_dir, "ssl_key_file");
+
+	/* like set_use(), which leaves the settings of a server alone if it cannot read them */
+	return (crt == NULL || strcmp(crt, "server.crt") == 0) && (key == NULL || strcmp(key, "server.key") == 0) &&
+		has_copy(in_dir(dir, name, ".crt"), in_dir(data_dir, "server", ".crt")) &&
+		has_copy(in_dir(dir, name, ".key"), in_dir(data_dir, "server", ".key")) &&
+		has_copy(in_dir(dir, "ca", ".crt"), in_dir(data_dir, "root", ".crt"));
+}
+
+/* Copies the pair and the authority into a data directory, and has its server read them */
+static enum mtm_exit
 cert_install(const char *dir, const char *name, const char *data_dir)
 {
 	const struct
@@ -342,6 +370,12 @@ cert_install(const char *dir, const char *name, const char *data_dir)
 		{in_dir(dir, name, ".key"), in_dir(data_dir, "server", ".key"), 0600},
 	};
 
+	if (is_installed(dir, name, data_dir))
+	{
+		/* an earlier command may have been interrupted just before this step */
+		reload_server(data_dir);
+		return nothing_changed("%s already has the certificate %s", data_dir, name);
+	}
 	if (!back_up_installed(dir, data_dir) || !add_authority(dir, data_dir))
 		return MTM_EXIT_CONFIG;
 	for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++)
@@ -357,13 +391,11 @@ cert_install(const char *dir, const char *name, const char *data_dir)
 	return check_use(data_dir);
 }
 
-/* Before a pair is made that would have nowhere to go */
+/* Before a pair is made that would have nowhere to go.  Accepts NULL. */
 static enum mtm_exit
-check_install(const struct invocation *inv)
+check_install(const char *data_dir)
 {
-	const char *data_dir = inv->option[OPT_INSTALL];
-
-	if (!option_given(inv, OPT_INSTALL) || exists(in_dir(data_dir, "PG_VERSION", "")))
+	if (data_dir == NULL || exists(in_dir(data_dir, "PG_VERSION", "")))
 		return MTM_EXIT_OK;
 	return fail(MTM_EXIT_CONFIG, "%s is not a data directory: it has no file PG_VERSION", data_dir);
 }
@@ -401,6 +433,96 @@ alternative_name(const char *host)
 	return NULL;
 }
 
+/* Do the pair and the authority in dir belong together, and are they valid now?  A server would not start with a wrong key. */
+static enum mtm_exit
+check_issued(const char *dir, const char *name)
+{
+	const char *crt = in_dir(dir, name, ".crt");
+	const char *key = in_dir(dir, name, ".key");
+	const char *ca = in_dir(dir, "ca", ".crt");
+	const char *files[] = {crt, key, ca};
+	const char *verify[] = {"openssl", "verify", "-trusted", ca, crt, NULL};
+
+	for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++)
+		if (access(files[i], R_OK) != 0)
+			return fail(MTM_EXIT_CONFIG, "could not read %s: %s", files[i], strerror(errno));
+	if (!cert_has_key(crt, key))
+		fail(MTM_EXIT_REFUSED, "%s is not the key of %s", key, crt);
+	else if (openssl_run(verify))
+		return MTM_EXIT_OK;
+	hint("Renew the certificate with \"mtm cert rotate\" on the CA's machine, and use all three of %1$s.crt, %1$s.key and ca.crt from there.", name);
+	return MTM_EXIT_REFUSED;
+}
+
+/* "DNS:db1, IP Address:10.0.0.1" as openssl prints it, in the syntax that it reads */
+static const char *
+names_as_read(const char *printed)
+{
+	static const char address[] = "IP Address:";
+	const char *names = "";
+
+	while (*printed != '\0')
+	{
+		size_t		len = strcspn(printed, ",");
+
+		if (strncmp(printed, address, sizeof(address) - 1) == 0)
+			names = text_format("%s%sIP:%.*s", names, names[0] ? "," : "",
+								(int) (len - sizeof(address) + 1), printed + sizeof(address) - 1);
+		else
+			names = text_format("%s%s%.*s", names, names[0] ? "," : "", (int) len, printed);
+		printed += len;
+		printed += strspn(printed, ", ");
+	}
+	return names;
+}
+
+/* Lists in openssl's syntax.  It prints an IPv6 address in another form than it was given. */
+static bool
+same_names(const char *a, const char *b)
+{
+	while (*a != '\0' && *b != '\0')
+	{
+		const char *one = text_format("%.*s", (int) strcspn(a, ","), a);
+		const char *other = text_format("%.*s", (int) strcspn(b, ","), b);
+		struct in6_addr x;
+		struct in6_addr y;
+
+		if (strcasecmp(one, other) != 0 &&
+			!(strncmp(one, "IP:", 3) == 0 && strncmp(other, "IP:", 3) == 0 && inet_pton(AF_INET6, one + 3, &x) == 1 &&
+			  inet_pton(AF_INET6, other + 3, &y) == 1 && IN6_ARE_ADDR_EQUAL(&x, &y)))
+			return false;
+		a += strlen(one) + (a[strlen(one)] == ',');
+		b += strlen(other) + (b[strlen(other)] == ',');
+	}
+	return *a == *b;
+}
+
+/* --if-not-exists */
+static enum mtm_exit
+use_existing(const struct invocation *inv, const char *names)
+{
+	const char *dir = inv->argument[0];
+	const char *name = inv->argument[1];
+	const char *crt = in_dir(dir, name, ".crt");
+	struct cert_facts facts;
+	const char *error;
+	enum mtm_exit rc = check_issued(dir, name);
+
+	if (rc != MTM_EXIT_OK || (rc = check_install(inv->option[OPT_INSTALL])) != MTM_EXIT_OK)
+		return rc;
+	if (!cert_read(crt, &facts, &error))
+		return fail(MTM_EXIT_CONFIG, "%s", error);
+	if (!same_names(names, names_as_read(facts.names)))
+	{
+		fail(MTM_EXIT_REFUSED, "certificate %s already exists in %s, but for other names: %s", name, dir, facts.names);
+		hint("To issue it for the new names, remove %1$s.crt and %1$s.key first.", name);
+		return MTM_EXIT_REFUSED;
+	}
+	if (option_given(inv, OPT_INSTALL))
+		return cert_install(dir, name, inv->option[OPT_INSTALL]);
+	return nothing_changed("%s already exists, %s", crt, cert_validity(&facts));
+}
+
 enum mtm_exit
 run_cert_issue(const struct invocation *inv)
 {
@@ -431,38 +553,18 @@ run_cert_issue(const struct invocation *inv)
 		return MTM_EXIT_USAGE;
 	remove_half_pair(in_dir(dir, name, ".key"), in_dir(dir, name, ".crt"),
 					 in_dir(dir, name, ".key.tmp"), in_dir(dir, name, ".crt.tmp"));
+	if (option_given(inv, OPT_IF_NOT_EXISTS) && exists(in_dir(dir, name, ".crt")))
+		return use_existing(inv, names);
 	if (exists(in_dir(dir, name, ".crt")) || exists(in_dir(dir, name, ".key")))
 	{
 		fail(MTM_EXIT_REFUSED, "certificate %s already exists in %s", name, dir);
 		hint("\"mtm cert rotate %s %s\" replaces it.", dir, name);
 		return MTM_EXIT_REFUSED;
 	}
-	rc = check_install(inv);
+	rc = check_install(inv->option[OPT_INSTALL]);
 	if (rc == MTM_EXIT_OK)
 		rc = cert_make(dir, name, names, days);
 	return rc == MTM_EXIT_OK ? report_and_install(inv) : rc;
-}
-
-/* "DNS:db1, IP Address:10.0.0.1" as openssl prints it, in the syntax that it reads */
-static const char *
-names_as_read(const char *printed)
-{
-	static const char address[] = "IP Address:";
-	const char *names = "";
-
-	while (*printed != '\0')
-	{
-		size_t		len = strcspn(printed, ",");
-
-		if (strncmp(printed, address, sizeof(address) - 1) == 0)
-			names = text_format("%s%sIP:%.*s", names, names[0] ? "," : "",
-								(int) (len - sizeof(address) + 1), printed + sizeof(address) - 1);
-		else
-			names = text_format("%s%s%.*s", names, names[0] ? "," : "", (int) len, printed);
-		printed += len;
-		printed += strspn(printed, ", ");
-	}
-	return names;
 }
 
 enum mtm_exit
@@ -495,8 +597,24 @@ run_cert_rotate(const struct invocation *inv)
 	if (facts.names[0] == '\0')
 		return fail(MTM_EXIT_CONFIG, "%s contains no host names, so sslmode=verify-full would reject it", crt);
 	progress("%s: the old one is %s", crt, cert_validity(&facts));
-	rc = check_install(inv);
+	rc = check_install(inv->option[OPT_INSTALL]);
 	if (rc == MTM_EXIT_OK)
 		rc = cert_make(dir, name, names_as_read(facts.names), days);
 	return rc == MTM_EXIT_OK ? report_and_install(inv) : rc;
+}
+
+enum mtm_exit
+run_cert_install(const struct invocation *inv)
+{
+	const char *dir = inv->argument[0];
+	const char *name = inv->argument[1];
+	enum mtm_exit rc;
+
+	if (!cert_name_ok(name))
+		return MTM_EXIT_USAGE;
+	if (strcmp(name, "ca") == 0)
+		return fail(MTM_EXIT_USAGE, "the name \"ca\" is reserved for the certificate authority");
+	if ((rc = check_install(inv->argument[2])) != MTM_EXIT_OK || (rc = check_issued(dir, name)) != MTM_EXIT_OK)
+		return rc;
+	return cert_install(dir, name, inv->argument[2]);
 }

@@ -452,7 +452,8 @@ replicate_all(const struct creation *c)
 static enum mtm_exit
 make_standard(const struct invocation *inv, const struct creation *c)
 {
-	return standardize(inv, &(struct server) {c->member[0].db, c->member[0].s.who}, c->timeout_s * 1000);
+	return standardize(inv, &(struct server) {c->member[0].db, c->member[0].s.who},
+					   !c->exists || c->inherited != NULL, c->timeout_s * 1000);
 }
 
 /* Handles a cluster that already exists.  An earlier run may have stopped before it had added all databases. */
@@ -473,7 +474,7 @@ complete_existing(const struct invocation *inv, struct creation *c)
 		rc = set_consistency(c);
 	if (rc != MTM_EXIT_OK || !c->choices.all_databases ||
 		(databases_read(c->member[0].db, &d, COMPARE_MS) && d.replicates_new && d.local.n == 0 && text_list_has(&d.others, "template1")))
-		return rc;
+		return rc == MTM_EXIT_OK && c->inherited == NULL ? nothing_changed("the cluster is as requested") : rc;
 	if (connection_value(c->member[0].db, "SELECT to_regclass('mtm.databases')", 0, COMPARE_MS) == NULL)
 	{
 		fail(MTM_EXIT_CONFIG, "--all-databases requires version 1.7 of the extension");
@@ -535,7 +536,7 @@ tell_success(const struct creation *c)
 		progress("%s: node %d is online", c->member[i].name, i + 1);
 	if (c->n > c->nodes)
 		progress("the referee is a voting member");
-	progress("ready: %smtm status -d \"%s\"", geteuid() == 0 && PQhost(m->db)[0] == '/' ? "sudo -u postgres " : "", login);
+	progress("ready: mtm status -d \"%s\"", login);
 	if (c->nodes == 1)
 		progress("next: use \"mtm node add\" to add a second node");
 }

@@ -279,7 +279,7 @@ tell_next_steps(const struct plan *p)
 }
 
 enum mtm_exit
-standardize(const struct invocation *inv, const struct server *home, int timeout_ms)
+standardize(const struct invocation *inv, const struct server *home, bool has_changed, int timeout_ms)
 {
 	static const char *const columns[] = {"what", "change"};
 	struct plan p = {.home = home,.timeout_ms = timeout_ms,.steps = table_new(2, columns)};
@@ -297,7 +297,10 @@ standardize(const struct invocation *inv, const struct server *home, int timeout
 	}
 	if (rc == MTM_EXIT_OK)
 	{
-		progress("the cluster is %s standard", p.steps->nrows > 0 ? "now" : "already");
+		if (p.steps->nrows > 0 || has_changed)
+			progress("the cluster is %s standard", p.steps->nrows > 0 ? "now" : "already");
+		else
+			(void) nothing_changed("the cluster is already standard");
 		tell_next_steps(&p);
 	}
 	for (int i = 0; i < p.n; i++)
@@ -315,7 +318,7 @@ run_cluster_standardize(const struct invocation *inv)
 
 	if (conn == NULL)
 		return rc;
-	rc = standardize(inv, &(struct server) {conn, text_format("node %d", status.id)},
+	rc = standardize(inv, &(struct server) {conn, text_format("node %d", status.id)}, false,
 					 option_given(inv, OPT_TIMEOUT) ? timeout_ms : DEFAULT_TIMEOUT_S * 1000);
 	PQfinish(conn);
 	return rc;

@@ -35,23 +35,30 @@ open_cluster(const struct invocation *inv, struct cluster_view *view)
 	return error ? fail(MTM_EXIT_CONFIG, "could not read the settings of node %d: %s", view->my_id, error) : rc;
 }
 
+enum reading
+{
+	TO_SHOW,
+	BEFORE_CHANGE,
+	AFTER_CHANGE
+};
+
 /* Returns false if a node is missing from the result.  A change is sent only to the nodes that are online. */
 static bool
-read_all(const struct cluster_view *view, struct settings *all, bool after_change)
+read_all(const struct cluster_view *view, struct settings *all, enum reading reading)
 {
 	bool		complete = true;
 
 	for (const struct cluster_node *node = view->node; node < view->node + view->n; node++)
 	{
-		bool		down = after_change ? strcmp(node->state, "online") != 0 : strcmp(node->state, "unknown") == 0;
+		bool		down = reading != TO_SHOW ? strcmp(node->state, "online") != 0 : strcmp(node->state, "unknown") == 0;
 		PGconn	   *conn = down ? NULL : cluster_connect_relayed(view->conn, node->id, view->timeout_ms);
 		const char *error;
 
 		if (conn == NULL && !down)
 			conn = cluster_connect_directly(view->conn, node->id, view->timeout_ms);
 		error = conn ? settings_read_node(all, conn, node->id, view->timeout_ms) :
-			after_change && down ? "it is not online, and gets the change when it is online again" : "it is not reachable";
-		if (error != NULL)
+			reading == AFTER_CHANGE && down ? "it is not online, and gets the change when it is online again" : "it is not reachable";
+		if (error != NULL && reading != BEFORE_CHANGE)
 			warning("could not read the settings of node %d: %s", node->id, error);
 		complete &= error == NULL;
 		PQfinish(conn);
@@ -70,7 +77,7 @@ run_config_show(const struct invocation *inv)
 	{
 		const struct table *t;
 
-		rc = read_all(&view, &all, false) ? MTM_EXIT_OK : MTM_EXIT_DEGRADED;
+		rc = read_all(&view, &all, TO_SHOW) ? MTM_EXIT_OK : MTM_EXIT_DEGRADED;
 		t = settings_table(&all, inv->argument[0]);
 		if (t->nrows == 0 && inv->argument[0] != NULL)
 			rc = fail(MTM_EXIT_CONFIG, "there is no configurable parameter \"%s\"", inv->argument[0]);
@@ -82,7 +89,7 @@ run_config_show(const struct invocation *inv)
 }
 
 static enum mtm_exit
-report_change(const struct invocation *inv, const struct cluster_view *view, const char *name)
+report_change(const struct invocation *inv, const struct cluster_view *view, const struct settings *before, const char *name)
 {
 	struct settings all = {0};
 	const struct table *t;
@@ -93,12 +100,15 @@ report_change(const struct invocation *inv, const struct cluster_view *view, con
 	if (PQntuples(referee) > 0)
 		warning("the referee has its own configuration; change %s there as well", name);
 	PQclear(referee);
-	(void) read_all(view, &all, true);
+	(void) read_all(view, &all, AFTER_CHANGE);
 	t = settings_table(&all, name);
 	table_print(stdout, t, table_format_of(inv));
 	for (int r = 1; r <= t->nrows; r++)
 		if (strcmp(t->cells[r * t->ncolumns - 1].text, "not applied") == 0)
 			return fail(MTM_EXIT_DEGRADED, "a node could not apply the change and will retry it; see its server log");
+	if (settings_unchanged(before, &all, name))
+		return nothing_changed("%s was already configured like this", name);
+	progress("changed %s", name);
 	return MTM_EXIT_OK;
 }
 
@@ -110,6 +120,7 @@ change_stopped_node(const struct invocation *inv, const char *name, const char *
 	const char *path = text_format("%s/postgresql.auto.conf", dir);
 	const char *names[] = {name, NULL};
 	const char *text;
+	const char *changed;
 	struct stat st;
 	enum mtm_exit rc;
 
@@ -132,7 +143,11 @@ change_stopped_node(const struct invocation *inv, const char *name, const char *
 		return MTM_EXIT_CONFIG;
 	if (value == NULL && strcmp(conf_without(text, names), text) == 0)
 		return fail(MTM_EXIT_CONFIG, "%s does not set %s; to override another file, use \"mtm config set\"", path, name);
-	if (!conf_rewrite(path, text_format("%s%s", conf_without(text, names), value ? conf_setting(name, value) : "")))
+	changed = text_format("%s%s", conf_without(text, names), value ? conf_setting(name, value) : "");
+	/* The line moves to the end of the file, so an equal length means that only the order differs. */
+	if (value != NULL && strlen(changed) == strlen(text) && strstr(text_format("\n%s", text), text_format("\n%s", conf_setting(name, value))) != NULL)
+		return nothing_changed("%s already has that value in %s", name, path);
+	if (!conf_rewrite(path, changed))
 		return MTM_EXIT_CONFIG;
 	printf("Changed %s on this node only. Start it, and when it is online, repeat the command with --dbname instead of --dir.\n", name);
 	return MTM_EXIT_OK;
@@ -158,13 +173,16 @@ change(const struct invocation *inv, const char *name, const char *value)
 {
 	const char *params[] = {name, value};
 	struct cluster_view view;
+	struct settings before = {0};
 	enum mtm_exit rc;
 
 	if (option_given(inv, OPT_DIR))
 		return change_stopped_node(inv, name, value);
 	rc = open_cluster(inv, &view);
+	if (rc == MTM_EXIT_OK)
+		(void) read_all(&view, &before, BEFORE_CHANGE);
 	if (rc == MTM_EXIT_OK && (rc = config_send_change(&view, "SELECT mtm.set_config($1, $2)", 2, params)) == MTM_EXIT_OK)
-		rc = report_change(inv, &view, name);
+		rc = report_change(inv, &view, &before, name);
 	cluster_close(&view);
 	return rc;
 }

@@ -38,6 +38,32 @@ open_for_rules(const struct invocation *inv, struct cluster_view *view)
 	return rc;
 }
 
+/* In hexadecimal; NULL if the node cannot be queried or has not applied them */
+static const char *
+applied_rules(const struct cluster_view *view, PGconn *conn)
+{
+	return conn ? connection_value(conn, RULES_QUERY " HAVING bool_and(applied) IS NOT FALSE", 0, view->timeout_ms) : NULL;
+}
+
+static bool
+online_nodes_have(const struct cluster_view *view, const char *rules)
+{
+	bool		have = true;
+
+	for (const struct cluster_node *node = view->node; have && node < view->node + view->n; node++)
+	{
+		if (strcmp(node->state, "online") == 0)
+		{
+			PGconn	   *conn = cluster_connect_member(view->conn, node->id, view->timeout_ms);
+			const char *its = applied_rules(view, conn);
+
+			have = its != NULL && strcmp(its, rules) == 0;
+			PQfinish(conn);
+		}
+	}
+	return have;
+}
+
 /* Names the nodes that do not have these rules */
 static enum mtm_exit
 compare_rules(const struct cluster_view *view, const char *rules, bool after_change)
@@ -48,7 +74,7 @@ compare_rules(const struct cluster_view *view, const char *rules, bool after_cha
 	{
 		const bool	online = strcmp(node->state, "online") == 0;
 		PGconn	   *conn = online ? cluster_connect_member(view->conn, node->id, view->timeout_ms) : NULL;
-		const char *its = conn ? connection_value(conn, RULES_QUERY " HAVING bool_and(applied) IS NOT FALSE", 0, view->timeout_ms) : NULL;
+		const char *its = applied_rules(view, conn);
 
 		if (!online && after_change)
 			warning("node %d is not online, and gets the change when it is online again", node->id);
@@ -195,12 +221,16 @@ run_config_hba_set(const struct invocation *inv)
 
 	if (former != NULL)
 	{
+		const bool	is_repeated = strcmp(former, rules) == 0 && online_nodes_have(&view, hex);
+
 		print_difference(rule_lines(former), rule_lines(rules));
 		if (inv->argument[0] != NULL && rule_lines(rules).n == 0)
 			warning("%s has only comments, so this removes all of the cluster's access rules", inv->argument[0]);
 		if (!option_given(inv, OPT_DRY_RUN) &&
 			(rc = config_send_change(&view, "SELECT mtm.set_hba(decode(nullif($1, ''), 'hex'))", 1, &hex)) == MTM_EXIT_OK)
 			rc = compare_rules(&view, hex, true);
+		if (rc == MTM_EXIT_OK && is_repeated)
+			(void) nothing_changed("the nodes already had these access rules");
 	}
 	else if (rc == MTM_EXIT_OK)
 		rc = MTM_EXIT_INTERNAL;

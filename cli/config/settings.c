@@ -118,6 +118,24 @@ settings_table(const struct settings *all, const char *name)
 	return t;
 }
 
+/* One line for each node that knows the setting */
+static const char *
+configuration_of(const struct settings *all, const char *name)
+{
+	const char *lines = "";
+
+	for (const struct setting *s = all->first; s != NULL; s = s->next)
+		if (strcasecmp(s->name, name) == 0)
+			lines = text_format("%s%d %s %s\n", lines, s->node, s->configured, s->cluster_value ? "for the cluster" : "");
+	return lines;
+}
+
+bool
+settings_unchanged(const struct settings *before, const struct settings *after, const char *name)
+{
+	return strcmp(configuration_of(before, name), configuration_of(after, name)) == 0;
+}
+
 void
 settings_print_differences(FILE *out, const struct settings *all)
 {

@@ -21,6 +21,8 @@ struct settings
 extern const char *settings_read_node(struct settings *all, PGconn *conn, int node, int timeout_ms);
 /* One setting, or with NULL those that the cluster has set, that differ, or that await a restart */
 extern struct table *settings_table(const struct settings *all, const char *name);
+/* Do two readings show the same nodes with the same configuration of this setting? */
+extern bool settings_unchanged(const struct settings *before, const struct settings *after, const char *name);
 extern void settings_print_differences(FILE *out, const struct settings *all);
 
 /* ---- config.c ---- */

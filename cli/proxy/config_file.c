@@ -280,10 +280,7 @@ write_config(const struct config_file *file, enum replacement how)
 
 	free(real);
 	if (how == REPLACE_NOT_NEEDED)
-	{
-		progress("%s is up to date", path);
-		return MTM_EXIT_OK;
-	}
+		return nothing_changed("%s is up to date", path);
 	exists = stat(path, &st) == 0;
 	if (!exists && errno != ENOENT)
 		return fail(MTM_EXIT_CONFIG, "%s cannot be used: %s", path, strerror(errno));

@@ -1022,7 +1022,7 @@ run_node_rebuild(const struct invocation *inv)
 	}
 	r.s.archive_command = option_text(inv, OPT_ARCHIVE_COMMAND, NULL);
 	r.kept = text_format("%s.rebuild", r.s.dir);
-	rc = make_directory(&r, r.kept);
+	rc = directory_make_parents(r.kept) ? make_directory(&r, r.kept) : MTM_EXIT_CONFIG;
 	/* Lock DIR.rebuild, because on a new machine the data directory does not exist yet. */
 	if (rc == MTM_EXIT_OK)
 		rc = directory_lock(r.kept);

@@ -35,6 +35,7 @@
 
 #define DEFAULT_TIMEOUT_S 90
 #define QUERY_MS 120000
+#define ANSWER_MS 10000
 
 struct creation
 {
@@ -409,6 +410,24 @@ create_as_owner(void *arg)
 	return rc;
 }
 
+/* For --if-not-exists.  The marker is written first, so only a running cluster proves that the creation was completed. */
+static bool
+is_running_already(const struct sandbox *wanted)
+{
+	struct sandbox sb;
+	const char *error;
+	PGconn	   *conn;
+	bool		is_complete;
+
+	if (!path_exists(text_format("%s/%s", wanted->dir, SANDBOX_MARKER)) || sandbox_open(wanted->dir, &sb) != MTM_EXIT_OK ||
+		sb.nodes != wanted->nodes || sb.servers != wanted->servers || sb.port != wanted->port || sb.proxy != wanted->proxy)
+		return false;
+	conn = connection_open(sandbox_conninfo(&sb, 1, wanted->database), ANSWER_MS, &error);
+	is_complete = conn != NULL && connection_value(conn, "SELECT 1 FROM mtm.status() WHERE status = 'online'", 0, ANSWER_MS) != NULL;
+	PQfinish(conn);
+	return is_complete;
+}
+
 enum mtm_exit
 run_sandbox_create(const struct invocation *inv)
 {
@@ -427,6 +446,9 @@ run_sandbox_create(const struct invocation *inv)
 		!option_int(inv, OPT_TIMEOUT, DEFAULT_TIMEOUT_S, 1, 3600, &c.timeout_s) ||
 		choices_from_options(inv, &c.choices) != MTM_EXIT_OK)
 		return MTM_EXIT_USAGE;
+	/* the name that the extension knows */
+	if (strcmp(c.mode, "asynchronous") == 0)
+		c.mode = "eventual";
 	if (c.choices.consistency == NULL)
 		c.choices.consistency = "relaxed";
 	if (c.choices.standard && strcmp(c.mode, "eventual") == 0)
@@ -463,6 +485,8 @@ run_sandbox_create(const struct invocation *inv)
 	c.sb.dir = path_absolute(inv->argument[0]);
 	if (c.sb.dir == NULL)
 		return MTM_EXIT_CONFIG;
+	if (option_given(inv, OPT_IF_NOT_EXISTS) && is_running_already(&c.sb))
+		return nothing_changed("%s is a sandbox already", c.sb.dir);
 	rc = process_server_user(&c.sb.owner);
 	if (rc == MTM_EXIT_OK)
 		rc = check_directory(&c.sb);

@@ -13,9 +13,11 @@
 #include <libpq-events.h>
 #include <netinet/in.h>
 #include <poll.h>
+#include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -154,12 +156,13 @@ try_addresses(PGconn *conn, int64_t deadline)
 	return found;
 }
 
-PGconn *
-connection_open_bare(const char *conninfo, int timeout_ms, const char **error)
+/* *refused_role is set if a server on a Unix socket has refused the login without asking for a password */
+static PGconn *
+log_in(const char *conninfo, const char *default_user, int timeout_ms, const char **error, const char **refused_role)
 {
 	/* by this name a node lets us in that is not online */
-	const char *keywords[] = {"dbname", "application_name", NULL};
-	const char *values[] = {conninfo ? conninfo : "", "mtm", NULL};
+	const char *keywords[] = {"user", "dbname", "application_name", NULL};
+	const char *values[] = {default_user, conninfo ? conninfo : "", "mtm", NULL};
 	int64_t		deadline = clock_ms() + timeout_ms;
 	PGconn	   *conn = PQconnectStartParams(keywords, values, 1);
 	PGconn	   *found;
@@ -188,10 +191,39 @@ connection_open_bare(const char *conninfo, int timeout_ms, const char **error)
 		(PQconnectionNeedsPassword(conn) || PQconnectionUsedPassword(conn));
 	if (PQstatus(conn) != CONNECTION_OK)
 	{
+		if (reached_server && !wanted_password && (PQhost(conn)[0] == '/' || PQhost(conn)[0] == '@'))
+			*refused_role = text_copy(PQuser(conn));
 		*error = one_line(PQerrorMessage(conn));
 		PQfinish(conn);
 		return NULL;
 	}
+	return conn;
+}
+
+/*
+ * Peer authentication, Debian's default, admits the server's user but not root.  So root tries once more as that
+ * user, like "sudo -u postgres psql".  The server learns our effective user ID at the time of connect().
+ */
+PGconn *
+connection_open_bare(const char *conninfo, int timeout_ms, const char **error)
+{
+	const int64_t deadline = clock_ms() + timeout_ms;
+	const char *role = NULL;
+	PGconn	   *conn = log_in(conninfo, NULL, timeout_ms, error, &role);
+	const struct passwd *pw = role != NULL && geteuid() == 0 ? getpwnam(ROOTS_USER) : NULL;
+	const char *second_error = NULL;
+	int			death_signal = 0;
+
+	/* A change of the user ID clears the signal that ends a worker with its parent. */
+	if (pw == NULL || prctl(PR_GET_PDEATHSIG, &death_signal) != 0 || seteuid(pw->pw_uid) != 0)
+		return conn;
+	conn = log_in(conninfo, strcmp(role, "root") == 0 ? ROOTS_USER : NULL, (int) MAX(deadline - clock_ms(), 1), &second_error, &role);
+	if (seteuid(0) != 0 || prctl(PR_SET_PDEATHSIG, death_signal) != 0)
+		abort();
+	/* That user may be unable to read root's service file, or to reach the socket. */
+	if (conn == NULL && reached_server)
+		*error = second_error;
+	reached_server = true;
 	return conn;
 }
 

@@ -53,7 +53,7 @@ standby_locate(const struct invocation *inv, struct standby *s)
 		fail(MTM_EXIT_USAGE, "\"mtm %s\" needs --dir: the data directory on this machine", inv->path);
 		return MTM_EXIT_USAGE;
 	}
-	s->dir = path_absolute(inv->option[OPT_DIR]);
+	s->dir = path_for_directory(inv->option[OPT_DIR]);
 	if (s->dir == NULL)
 		return MTM_EXIT_CONFIG;
 	for (const char *p = s->dir; *p != '\0'; p++)

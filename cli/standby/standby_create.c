@@ -418,6 +418,9 @@ make_directory(const char *path, uid_t owner, bool *made)
 		else if (!path_exists(text_format("%s/standby.signal", path)) && debian_find(path, &debian))
 			hint("It is Debian's server %1$s/%2$s. If that is the empty one which the package has created, delete it with "
 				 "\"pg_dropcluster --stop %1$s %2$s\". Otherwise choose another --dir and --port.", debian.version, debian.name);
+		else if (path_exists(text_format("%s/" STANDBY_CONF, path)))
+			hint("It describes a server whose data directory is now empty. Check that no disk is unmounted; if that "
+				 "server is gone, remove it with: rm -r %s", text_command_word(path));
 		else
 			hint("Use \"mtm standby rejoin\" to convert an existing data directory, or \"mtm standby remove\" "
 				 "to remove a standby.");
@@ -427,6 +430,83 @@ make_directory(const char *path, uid_t owner, bool *made)
 		return fail(MTM_EXIT_CONFIG, "could not change the owner of %s: %s", path, strerror(errno));
 	return MTM_EXIT_OK;
 }
+
+/* ---- --if-not-exists ---- */
+
+/* Is DIR the member of the source's cluster that has the requested address? */
+static enum mtm_exit
+check_existing_node(const struct creation *c, const struct primary *p)
+{
+	const char *file = file_read(text_format("%s/pg_multimaster/node", c->s.dir), false);
+	const char *params[] = {text_line_value(file, "cluster"), text_line_value(file, "node_id")};
+	enum mtm_exit rc = file ? primary_require_node(p) : MTM_EXIT_CONFIG;
+	PGresult   *member;
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	member = connection_query(p->conn, "SELECT conninfo FROM mtm.nodes() n, mtm.status() s"
+							  " WHERE s.cluster_id::text = $1 AND n.id::text = $2 AND n.kind = 'node'", 2, params, STANDBY_ANSWER_MS);
+	if (PQresultStatus(member) != PGRES_TUPLES_OK)
+		rc = fail(MTM_EXIT_CONNECT, "could not read the members of the cluster: %s", result_error(member, p->conn));
+	else if (PQntuples(member) == 0 || text_line_value(file, "ended") != NULL)
+		rc = fail(MTM_EXIT_REFUSED, "%s exists, but is not a member of the cluster of %s:%s", c->s.dir, p->host, p->port);
+	else
+	{
+		const char *host = conninfo_option(PQgetvalue(member, 0, 0), "host");
+		const char *port = conninfo_option(PQgetvalue(member, 0, 0), "port");
+
+		port = port ? port : "5432";
+		if (host != NULL && strcmp(host, c->host) == 0 && (c->s.port == 0 || c->s.port == atoi(port)))
+			rc = nothing_changed("%s is already node %s", c->s.dir, params[1]);
+		else
+			rc = fail(MTM_EXIT_REFUSED, "%s is node %s, but that has the address %s:%s", c->s.dir, params[1], host ? host : "", port);
+	}
+	PQclear(member);
+	return rc;
+}
+
+/* Did "mtm standby create" make DIR from this source, and is it still a standby? */
+static enum mtm_exit
+check_existing_standby(const struct creation *c, const struct primary *p)
+{
+	struct standby recorded = c->s;
+	bool		found;
+	enum mtm_exit rc = standby_conf_read(&recorded, &found);
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	if (!found || strcmp(recorded.system_id, p->system_id) != 0 || strcmp(recorded.primary, c->s.primary) != 0)
+		return fail(MTM_EXIT_REFUSED, "%s exists, but was not created as a standby of %s", c->s.dir, c->s.primary);
+	if (recorded.port != c->s.port || strcmp(recorded.name, c->s.name) != 0 ||
+		recorded.tls != c->s.tls || recorded.slot != c->s.slot || recorded.sync != c->s.sync)
+		return fail(MTM_EXIT_REFUSED, "%s is a standby of that server, but with another --port, --name, --tls, --slot or --sync", c->s.dir);
+	return nothing_changed("%s is already the standby %s", c->s.dir, recorded.name);
+}
+
+static int
+check_existing(void *arg)
+{
+	struct creation *c = arg;
+	struct primary p;
+	enum mtm_exit rc = primary_open(c->inv, &c->s, &p);
+
+	if (rc != MTM_EXIT_OK)
+		return rc;
+	rc = c->host != NULL ? check_existing_node(c, &p) : check_existing_standby(c, &p);
+	PQfinish(p.conn);
+	return rc;
+}
+
+/* Does DIR hold the kind of server that the command creates?  A node's standby has a node file too. */
+static bool
+has_same_kind(const struct creation *c)
+{
+	const bool	is_standby = path_exists(text_format("%s/standby.signal", c->s.dir));
+
+	return c->host != NULL ? !is_standby && is_member(&c->s) : is_standby;
+}
+
+/* ---- the commands ---- */
 
 static enum mtm_exit
 create(const struct invocation *inv, const char *host)
@@ -445,6 +525,10 @@ create(const struct invocation *inv, const char *host)
 		rc = MTM_EXIT_USAGE;
 	}
 	c.again = rc == MTM_EXIT_OK && access(unfinished_path(&c.s), F_OK) == 0;
+	if (rc == MTM_EXIT_OK && !c.again && option_given(inv, OPT_IF_NOT_EXISTS) && has_same_kind(&c))
+		return standby_as_owner(inv, &c.s, check_existing, &c);
+	if (rc == MTM_EXIT_OK && !directory_make_parents(c.s.dir))
+		rc = MTM_EXIT_CONFIG;
 	if (rc == MTM_EXIT_OK && (!c.again || access(c.s.dir, F_OK) != 0))
 		rc = make_directory(c.s.dir, c.s.owner, &made_dir);
 	if (rc == MTM_EXIT_OK && !c.again)

@@ -64,6 +64,11 @@ unlike($text, qr/one: (?:settings|restarting)/, 'and does not restart them');
 my $members = "SELECT string_agg(kind || ' ' || state, ', ' ORDER BY id) FROM mtm.nodes()";
 ok(poll_until(sub { psql_ok("port=$port dbname=mydb", $members) eq 'node online, node online, referee online' }), 'it votes');
 mtm_is('once more', 0, qr/^The cluster already exists: /m, @create, '--referee', 'port=' . ($port + 2));
+mtm_is('as in a playbook', 0, qr/^nothing changed: /m, @create, '--referee', 'port=' . ($port + 2), '--if-not-exists');
+mtm_is('root gets the status', 0, qr/^3 of 3 nodes are online/m, 'status', '-p', $port, '-d', 'mydb');
+mtm_is('and reaches all nodes', 0, qr/^changed work_mem$/m, 'config', 'set', 'work_mem=9MB', '-p', $port, '-d', 'mydb');
+mtm_is('a role that it has named is not replaced', 3, qr/Peer authentication failed for user "app"/, 'status', '-d', "port=$port dbname=mydb user=app");
+mtm_is('the error is that of the better login', 3, qr/database "none" does not exist/, 'status', '-p', $port, '-d', 'none');
 
 # --- a node gets a new copy ---------------------------------------------------------
 

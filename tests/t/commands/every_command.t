@@ -226,6 +226,13 @@ my %changes = (
 		again => qr/already|exists/, holds => sub { (mtm('cert', 'list', "$work/pki"))[0] == 0 && is_pair('x') } },
 	'cert rotate' => { quick => 1, line => [ "$work/pki", 'x' ], before => sub { mtm('cert', 'init-ca', "$work/pki"); mtm('cert', 'issue', "$work/pki", 'x') },
 		holds => sub { (mtm('cert', 'list', "$work/pki"))[0] == 0 && is_pair('x') } },
+	'cert install' => { quick => 1, line => [ "$work/pki", 'x', "$work/server" ],
+		before => sub {
+			system('sh', '-c', 'rm -rf "$0" && mkdir "$0" && touch "$0/PG_VERSION"', "$work/server");
+			mtm('cert', 'init-ca', "$work/pki");
+			mtm('cert', 'issue', "$work/pki", 'x');
+		},
+		holds => sub { !grep { slurp("$work/pki/x.$_") ne slurp("$work/server/server.$_") } qw(crt key) } },
 	'proxy config haproxy' => { quick => 1, line => [ @sandbox, '--no-endpoint', '--write', "$work/haproxy.cfg" ],
 		holds => sub { plain_file("$work/haproxy.cfg") } },
 	'proxy config pgbouncer' => { quick => 1, line => [ @sandbox, '--write', "$work/pgbouncer.ini" ],
