@@ -84,7 +84,6 @@ nav:
       - reference/differences.md
       - reference/asynchronous.md
   - "Reference: administration":
-      - reference/install.md
       - reference/configuration.md
       - reference/containers.md
       - reference/proxies.md
