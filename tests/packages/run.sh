@@ -4,7 +4,7 @@
 #
 #	run.sh [VERSION...]		for these versions of PostgreSQL (15 17)
 #
-# What it does with them is in use.sh, servers.sh and tutorial.sh; SCRIPTS chooses.  All
+# What it does with them is in use.sh, servers.sh, tutorial.sh and guide.sh; SCRIPTS chooses.  All
 # happens in chroots, without a network: the one that builds has what debian/control asks for
 # and no more, the others are copied anew for each script.  They need root, debootstrap, and 2 GB
 # for each version in MTM_VERSIONS_DIR (/var/tmp/multimaster-versions), where they stay for
@@ -46,11 +46,11 @@ test_packages()
 	rm -rf "$ready"
 	cp -a "$clean" "$ready"
 	cp -r "$build/packages" "$ready/packages"
-	cp "$here"/*.sh "$top/docs/tutorial.md" "$ready/root/"
+	cp "$here"/*.sh "$top"/docs/*.md "$ready/root/"
 	in_root "$ready" "$version" bash -euc '
-		{ apt-get update && apt-get install -y --download-only /packages/*.deb; } >/root/download.log 2>&1 ||
+		{ apt-get update && apt-get install -y --download-only /packages/*.deb haproxy openssh-server pgbackrest pgbouncer; } >/root/download.log 2>&1 ||
 			{ tail -n 5 /root/download.log >&2; exit 1; }' || return
-	for script in ${SCRIPTS:-use servers tutorial}; do
+	for script in ${SCRIPTS:-use servers tutorial guide}; do
 		use_packages "$ready" "$version" "$script" || rc=1
 	done
 	rm -rf "$ready"

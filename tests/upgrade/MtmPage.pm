@@ -81,7 +81,7 @@ sub page_run
 		if ($step =~ /^systemctl stop /) { $c->stop($node) }
 		elsif ($step eq 'systemctl reload haproxy') { _reload_haproxy($c) }
 		elsif ($step =~ m{^apt-get install \./multimaster-cli_\S+$}) { next }	# the newest is at hand
-		elsif ($step =~ m{^apt-get install \./postgresql-15-multimaster}) { $c->set_programs($release->{bin}) }
+		elsif ($step =~ m{^apt-get install \./postgresql-\d+-multimaster}) { $c->set_programs($release->{bin}) }
 		elsif ($step =~ /^systemctl start /) { $c->start($node) }
 		elsif ($step =~ /EXTENSION referee/ && !$c->{referee}) { next }
 		elsif ($step =~ /^(?:mtm|psql) /)
