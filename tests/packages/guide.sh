@@ -252,6 +252,18 @@ on shop2 "pg_dropcluster --stop $version main"
 EDIT='/node add/d' types shop1 install.md 'cluster create main='
 EDIT='/cluster create/d' types shop2 install.md 'cluster create main='
 eventually 'the second node has the data' has_rows 'host=10.0.0.2 dbname=shop' 7
+
+for node in "1 $main" '2 /srv/node2'; do
+	i=${node% *}
+	on lb2 "mtm cert issue /etc/mtm/pki shop$i --host 10.0.0.$i --quiet"
+	copy lb2 "shop$i" /etc/mtm/pki "shop$i.key" "shop$i.crt" ca.crt
+	on "shop$i" "mtm cert install pki shop$i ${node#* } --quiet; install -D -m 644 pki/ca.crt /etc/mtm/ca.crt"
+done
+DATABASE=shop types_sql shop1 tls.md alter_node
+on shop1 "sed -i '/^# BEGIN mtm cluster/,/^# END mtm cluster/s/^host /hostssl /' $hba; systemctl restart postgresql@$version-main"
+on shop1 'mtm status -d shop --wait --timeout 180' >/root/said || { cat /root/said >&2; fail "the nodes do not connect with TLS"; }
+[ "$(query shop1 'host=10.0.0.2 dbname=shop' "SELECT count(*) FROM mtm.nodes() WHERE conninfo ~ 'verify-full'")" = 2 ] || fail "the nodes do not verify each other"
+
 on shop2 "runuser -u postgres -- /usr/lib/postgresql/$version/bin/pg_ctl -s -D /srv/node2 stop; apt-get install haproxy pgbouncer" >/dev/null 2>&1
 on shop1 "systemctl stop postgresql@$version-main"
 on shop1 "mtm config set huge_pages=on --dir $main" >/dev/null

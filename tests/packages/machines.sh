@@ -136,11 +136,11 @@ types_with_proxy()
 	ok "$3 on $1 and $2: $4"
 }
 
-# types_sql MACHINE PAGE TEXT
+# types_sql MACHINE PAGE TEXT: in $DATABASE, or else in postgres
 types_sql()
 {
 	find_block "$2" "$3"
-	commands | on "$1" 'cd /; runuser -u postgres -- psql -X -q -v ON_ERROR_STOP=1 >/dev/null'
+	commands | on "$1" "cd /; runuser -u postgres -- psql -X -q -v ON_ERROR_STOP=1 -d ${DATABASE:-postgres} >/dev/null"
 	ok "$2 on $1: $3"
 }
 
