@@ -73,7 +73,7 @@ struct merge_change
 	merge_version life;			/* incarnation: an INSERT's own number, or else the result of
 								 * merge_row_incarnation() on the origin */
 	merge_version replaced;		/* the row's previous version on the origin.  If that was already discarded: 0,
-								 * or the origin's current horizon if it had advanced past the next field */
+								 * or the origin's horizon after the row's lookup, if above "horizon" */
 	merge_version horizon;		/* the origin's horizon when it committed */
 };
 

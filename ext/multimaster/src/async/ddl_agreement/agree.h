@@ -25,8 +25,8 @@
  *	 related.c		finds the tables that must be blocked together
  *	 members.c		cluster membership
  *
- * Writes on a node stay blocked while the connection that blocked them lasts.  Once the node has stored
- * the DDL in mtm.statements, they also stay blocked until it knows the outcome.
+ * Writes on a node stay blocked until the connection that blocked them releases the gate or ends.  Once
+ * the node has stored the DDL in mtm.statements, they also stay blocked until it knows the outcome.
  *
  * In identifiers, a "statement" is a whole DDL transaction, to "close" a table is to block writes to
  * it, and to "hold" it is to block only commits.  The "gate" is the per-node barrier that does both
@@ -87,7 +87,7 @@ extern bool mtm_agree_is_confined(void);
 
 /*
  * Prepares the forced removal of a lost node.  From version 1.6 of the extension on, this requires no
- * other node and blocks no writes.
+ * other node and blocks no writes, unless this transaction already holds the gate.
  */
 extern void mtm_agree_begin_without(int lost);
 

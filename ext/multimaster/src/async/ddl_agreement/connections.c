@@ -7,8 +7,8 @@
  * the protocol by calling the functions of member.c over them.  This file opens the connections, runs
  * the queries and reports their errors.  Connecting for every DDL transaction would be slow, so:
  *
- * A6. The connections to the nodes are kept for the next DDL transaction.  The remote sessions end by
- *	   themselves if none follows.
+ * A6. When a transaction that blocked only some tables commits, its connections to the nodes are kept
+ *	   for the next DDL transaction.  The remote sessions end by themselves if none follows.
  *
  *-------------------------------------------------------------------------
  */

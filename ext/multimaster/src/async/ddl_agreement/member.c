@@ -520,7 +520,8 @@ mtm_agree_is_in_commit(merge_version version)
  *
  * Reports what this node knows about the outcome of a DDL transaction, by the rules in
  * tests/sim/sim_agree.c.  Returns "done", "refused", or a bitmap of the nodes known to have stored it.
- * If we have not stored it, we record it as refused, so that we never will.
+ * On the DDL's origin, that bitmap is always empty.  If we have not stored the DDL, we record it as
+ * refused, so that we never will.
  */
 Datum
 mtm_ask_statement(PG_FUNCTION_ARGS)

@@ -530,7 +530,10 @@ mtm_agree_before_write(Oid relid, bool uses_definitions)
 	mtm_journal_enter_relation(relid, uses_definitions);
 }
 
-/* A5: a DDL transaction locks a table against other writers before it changes existing rows */
+/*
+ * A5: a DDL transaction that locks its tables on all nodes also locks a table against other writers
+ * before it changes existing rows.
+ */
 void
 mtm_agree_before_change(Oid relid)
 {

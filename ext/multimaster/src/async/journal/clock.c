@@ -262,8 +262,9 @@ mtm_numbers_housekeeping(void)
 	used = Max(mtm_journal->clock, now);
 
 	/*
-	 * Leave the bound alone until the wall clock has reached it.  Otherwise each crash in a quick
-	 * series would push it further into the future.
+	 * Leave the bound from the previous run alone while commits are waiting for the wall clock to reach
+	 * it, or each crash in a quick series would push it further into the future.  At all other times,
+	 * advance the bound when half of the margin AHEAD is used up.
 	 */
 	enough = is_before_start(now) || used + AHEAD / 2 < mtm_journal->bound;
 	SpinLockRelease(&mtm_journal->mutex);

@@ -271,7 +271,8 @@ extern void mtm_filter_fill(void);
 
 /*
  * Returns a row's version metadata, including this transaction's changes to it.  With "fresh", the
- * tables are read again even if the row is cached; a caller that holds the row lock does not need that.
+ * tables are read again even if the row is cached, unless mtm_versions_hold() was called for it.  A
+ * caller that holds the row lock does not need "fresh".
  */
 extern void mtm_versions_get(const MtmRowKey *key, bool fresh, struct merge_row *row);
 
@@ -338,7 +339,10 @@ extern void mtm_journal_skip_send_delay(void);
 
 /* ---- deleted rows that may have to be restored (deleted.c) ---- */
 
-/* Returns false if the table or one of its partitions has no key, and therefore allows only INSERT */
+/*
+ * Returns true if the table has a key, or is partitioned and all its leaf partitions have one.  A table
+ * without a key allows only INSERT.
+ */
 extern bool mtm_rows_can_change(Oid relid);
 /* Saves a copy of a row that is being deleted, if a foreign key may require restoring it */
 extern void mtm_deleted_keep(Relation rel, TupleTableSlot *row);

@@ -11,7 +11,7 @@
  * H1. Scores are only hints.  An evicted row causes conflicts until it becomes hot again.
  * H2. A score expires REMEMBER_MS after its last increase.  A session that has had two consecutive
  *	   conflicts treats every tracked row as hot, since its transactions may outlast the scores.
- * H3. If a table has no hot row, a write to it needs only one atomic read here, and no lock.
+ * H3. If a table has no hot row, a write to it normally needs only one atomic read here, and no lock.
  * H4. KEY SHARE locks have a separate score, because foreign key checks do not conflict with the
  *	   updates that make most rows hot.
  *

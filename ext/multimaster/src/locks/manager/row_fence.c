@@ -14,8 +14,8 @@
  * the holder rolls back or takes too long, it is proposed again.
  *
  * F1. Fences only avoid retries.  A statement can proceed without one; certification detects conflicts.
- * F2. No wait exceeds multimaster.row_fence_timeout or lock_timeout.  All waits happen in transaction
- *	   state OPEN, so the transaction can be canceled, or aborted by the applier.
+ * F2. No wait exceeds lock_timeout or, except for F8, multimaster.row_fence_timeout.  All waits happen
+ *	   in transaction state OPEN, so the transaction can be canceled, or aborted by the applier.
  * F3. After a failed wait, the transaction releases all its fences, and its later statements request
  *	   none.
  * F4. A session that would cause a local deadlock on fenced rows fails at once with SQLSTATE 40001
@@ -31,7 +31,7 @@
  *	   one when it first locks the row.
  * F8. A retry that locks the row while the applier is behind will probably fail again, and many such
  *	   retries can starve the applier of the row.  So a retry that would proceed without the row's
- *	   newest version first waits for the applier, for longer than F2 allows.
+ *	   newest version first waits for the applier, for longer than multimaster.row_fence_timeout.
  *
  *-------------------------------------------------------------------------
  */
@@ -323,8 +323,9 @@ mtm_row_fence(Oid relid, uint64 key, uint8 mode, bool shared)
 	uint8		asked = mode;
 
 	/*
-	 * Request no new fence unless the row is hot, nor if we already hold its row lock.  In that case we
-	 * could queue behind other nodes that wait for local sessions, which in turn wait for us.
+	 * Request no new fence unless the row is hot, nor if we have already locked it FOR SHARE or
+	 * stronger ("shared").  In that case we could queue behind other nodes that wait for local
+	 * sessions, which in turn wait for us.
 	 */
 	if (!fenced && (shared || !mtm_contention_of_row(key, mode)))
 		return;
@@ -365,7 +366,7 @@ mtm_row_fence_in_commit(Oid relid, uint64 key, uint8 mode)
 		commit_deadline = deadline_from_now();
 	if (mtm_steady_time() >= commit_deadline)
 		raise_conflict(relid, TIME_IS_OVER);
-	/* If we already had a fence on this row, it has expired, so drop it from the list */
+	/* Any fence that we had on this row in this mode or a stronger one has expired, so drop it */
 	fences.n = 0;
 	for (int i = 0; i < had.n && fences.n < WIRE_MAX_FENCE_KEYS - 1; i++)
 	{

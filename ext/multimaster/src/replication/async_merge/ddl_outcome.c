@@ -7,6 +7,7 @@
  * before its origin commits.  Normally the committed entry then arrives in the origin's journal.  If it
  * does not, for example because the origin has crashed, this node asks the other members.  It executes
  * the DDL if one of them has executed it or all have stored it, and discards it if one has refused it.
+ * The rules differ if one of the nodes has been removed meanwhile; see ask_remaining().
  * tests/sim/sim_agree.c states and tests this protocol.
  *
  *-------------------------------------------------------------------------

@@ -62,8 +62,8 @@ typedef struct Input
 } Input;
 
 /*
- * The latest follow-up answer, for an entry that spans several.  Static, so it can be freed after an
- * error.
+ * The latest follow-up answer, fetched for an entry that spans several answers, or to look ahead (E4).
+ * Static, so it can be freed after an error.
  */
 static PGresult *fetched = NULL;
 
@@ -344,8 +344,9 @@ merge_input(Input *input, MtmMergeEntry *entry)
 	if (merge_changes(input, entry) && !entry->resolves)
 	{
 		/*
-		 * Skip the foreign key checks.  Writes were blocked during the DDL, so the origin's checks
-		 * still hold, and the queued rows may belong to tables whose definitions have changed since.
+		 * Before version 1.6 of the extension, skip the foreign key checks of an entry with DDL.
+		 * Writes were blocked during the DDL, so the origin's checks still hold, and the queued rows
+		 * may belong to tables whose definitions have changed since.
 		 */
 		mtm_foreign_discard();
 	}
@@ -449,7 +450,11 @@ awaits_repair(Parts *p)
 
 	if (!is_open || at_end || (broken_ms != 0 && mtm_lease_clock_ms() >= broken_ms + LOOK_AHEAD_MS))
 		return false;
-	/* Check only once per answer, since the check may have to scan whole tables */
+
+	/*
+	 * Until a violation is found, check on every call.  After that, recheck only at the end of each
+	 * answer, since the recheck may have to scan whole tables.
+	 */
 	if ((broken_ms == 0 || !answer_has_more(p)) && !mtm_violations_exist() && !mtm_foreign_is_broken())
 		return false;
 	if (broken_ms == 0)
@@ -489,8 +494,8 @@ mtm_merge_answer(MtmPeer *peer, const PGresult *answer, bool one_by_one, merge_v
 		if (entry.version <= upto[mtm_version_node(entry.version)])
 		{
 			/*
-			 * Another node has already forwarded this entry.  Skip it, without fetching its remaining
-			 * parts.
+			 * We have already merged this entry, as stored DDL or from another node's journal.  Skip
+			 * it, without fetching its remaining parts.
 			 */
 			while (answer_has_more(&parts) && mtm_answer_int(parts.answer, parts.row, ANSWER_PLACE) == parts.place)
 				parts.row++;

@@ -46,7 +46,8 @@
 #define WAIT_FOR_NEWS_MS	1000
 #define SILENCE_MS			10000	/* the connection counts as lost after this long without a reply */
 #define RETRY_MS			500		/* delay between connection attempts */
-#define NEWCOMER_RETRY_MS	2000	/* same for a joining node, which may be copying data for hours */
+#define NEWCOMER_RETRY_MS	2000	/* delay after disconnecting from a joining node, which may be
+									 * copying data for hours */
 #define HOUSEKEEPING_MS		1000
 #define CLOCK_PERIOD_MS		10000
 #define ERROR_RETRY_MIN_MS	2

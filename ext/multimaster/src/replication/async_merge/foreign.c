@@ -193,8 +193,9 @@ mtm_foreign_constraints(Relation rel, MtmReferenceCause cause)
 }
 
 /*
- * Reads the key values from the row into *ref.  Returns false if no check is needed (F5), because a
- * value is null, or all are the same in "other".  That is the row's other version, or NULL.
+ * Reads the key values from the row into *ref.  "other" is the other version of an updated row, or
+ * NULL.  Returns false if no check is needed (F5), because a value is null, or all are the same in
+ * "other".
  */
 static bool
 read_values(MtmReference *ref, TupleTableSlot *row, TupleTableSlot *other)
@@ -323,7 +324,8 @@ make_scratch(void)
 
 /*
  * Does the reference have children but no parent?  Later entries may have changed either side, so we
- * check both, beginning with the test that usually rules it out.  A parent that exists is locked (F4).
+ * check both, beginning with the test that usually rules it out.  If we find the parent, we lock it
+ * (F4).
  */
 static bool
 has_orphans(const MtmReference *ref)
@@ -343,7 +345,7 @@ needs_parent(const MtmForeignKey *key)
 
 /*
  * Applies the ON DELETE action to one orphan, and deletes it if its reference cannot be set.  With
- * only_set, returns false instead of deleting it.
+ * only_set, returns false instead of deleting it.  An orphan in a table without a key stays unchanged.
  */
 static bool
 settle_orphan(Queue *queue, const MtmReference *ref, const MtmFoundRow *orphan, bool only_set)

@@ -9,11 +9,13 @@
  * M2. A missing row cannot be locked, so a local session may insert its key concurrently.  After
  *	   applying the change, confirm_absent() therefore checks again.  If a session did, we abort and
  *	   retry the entry.
- * M3. The losing side of a conflict is recorded in mtm.conflict_history.
+ * M3. The losing side of a conflict is recorded in mtm.conflict_history, unless it is an incoming
+ *	   DELETE.
  * M4. By M1 and M2, a merge that had to wait for a session has the same result as one that ran after
  *	   it.
- * M5. A row that has a key but no version is inserted without conflict checks.  It comes with DDL that
- *	   has emptied the table, while other writes are blocked (commands/ddl/row_source.c).
+ * M5. In a table with a key, an INSERT that arrives without a version is applied without conflict
+ *	   checks.  It comes with DDL that has emptied the table, while other writes are blocked
+ *	   (commands/ddl/row_source.c).
  * M6. An administrator's repair (MTM_CHANGE_REPAIR) is not checked either.  All nodes had merged
  *	   everything before it, and block writes until they have applied it.  Their versions of the key may
  *	   differ just as their rows do, so it begins a new incarnation of the key on every node, even if it

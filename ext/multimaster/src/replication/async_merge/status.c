@@ -14,7 +14,7 @@
 
 #include "merge_private.h"
 
-/* The status text mentions a connected node only if it lags by more than this */
+/* The status text reports a connected node's lag only if it exceeds this */
 #define BEHIND_MS	5000
 
 int			mtm_conflict_history_days;

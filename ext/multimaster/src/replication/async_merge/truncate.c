@@ -85,8 +85,9 @@ delete_older(MtmChangeRelation *name, Relation rel, merge_version truncated, con
 		CHECK_FOR_INTERRUPTS();
 
 		/*
-		 * Such a table has no row versions.  Either all nodes had the same rows (see
-		 * mtm_truncate_needs_all()), or the table cannot be written at all.
+		 * A table that has no key, or cannot be merged, has no row versions.  In the first case, all
+		 * nodes had the same rows (see mtm_truncate_needs_all()); in the second, the table cannot be
+		 * written at all.
 		 */
 		if (mtm_relation(rel)->identity < 0 || mtm_relation(rel)->cannot_merge != NULL)
 		{

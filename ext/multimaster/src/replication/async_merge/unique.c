@@ -267,7 +267,11 @@ mtm_unique_settle(MtmTable *table, TupleTableSlot *slot, TupleTableSlot *old, co
 		if (mtm_unique_is_enforced(index) && RelationGetRelid(index) != identity)
 			indexes = lappend(indexes, index);
 	}
-	/* The order affects the result, and OIDs differ between nodes */
+
+	/*
+	 * The order affects the result, and OIDs differ between nodes, so from version 1.6 of the extension
+	 * on, we check the indexes in order of name.
+	 */
 	if (entry->resolves)
 		list_sort(indexes, compare_index_names);
 	foreach(lc, indexes)
