@@ -3,10 +3,10 @@
  * cluster_create_restart.c
  *		Restarts servers so that they load the library.
  *
- * A server on this machine is restarted with the tool that started it: either Debian's pg_ctlcluster,
- * which uses systemd if that is running, or pg_ctl.  If the server fails to start with the new settings,
- * we restore the old ones.  Any other server must be restarted by the administrator, and we wait for
- * that.
+ * If can_restart() allows it, a server on this machine is restarted with the tool that started it:
+ * either Debian's pg_ctlcluster, which uses systemd if that is running, or pg_ctl.  If the server fails
+ * to start with the new settings, we restore the old ones.  Any other server, such as a remote one or
+ * one under a supervisor, must be restarted by the administrator, and we wait for that.
  *
  */
 #include "cluster_create.h"

@@ -10,7 +10,8 @@
  * single pages because changes are scattered: if one page in a hundred differs, so does nearly every
  * larger chunk.
  *
- * Page checksums are verified before a page is written, and also for the pages that are kept.
+ * If the source has data checksums, they are verified before a page is written, and also for the pages
+ * that are kept.
  *
  * We skip the same files as pg_basebackup, for the same reasons.  WAL arrives through the standby's
  * replication slot.  Files that do not belong to PostgreSQL (data_directory.h) and the configuration

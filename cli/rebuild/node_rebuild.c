@@ -14,7 +14,8 @@
  *   The copy joins the cluster as a learner, as in "mtm node add".
  * * "settings" restores the node's own configuration files and restarts the server with them.  Files
  *   that Debian keeps in /etc are never touched; until this step, the copy uses interim ones.  Only now
- *   does the node become a voter and go online.
+ *   does the node become a voter and go online.  If the directory had no configured server, as on a new
+ *   machine, there is nothing to restore, and the node goes online in the "copy" step.
  *
  * DIR.rebuild holds the files that are preserved, and records the current step.  After any interruption,
  * the command can be run again and resumes at that step.

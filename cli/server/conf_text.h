@@ -22,7 +22,10 @@ extern const char *conf_setting(const char *name, const char *value);
  */
 extern bool conf_parse(const char *text, const char **name, const char **value);
 
-/* Would a node with this setting start without our library, and so accept writes without replicating them? */
+/*
+ * Is this a shared_preload_libraries that does not begin with "multimaster"?  A node without our library
+ * would accept writes without replicating them.
+ */
 extern bool conf_drops_library(const char *name, const char *value);
 
 /* Is the name in the NULL-terminated array?  The comparison ignores case. */
@@ -32,9 +35,9 @@ extern bool conf_is_one_of(const char *name, const char *const *names);
 extern const char *conf_without(const char *text, const char *const *names);
 
 /*
- * Returns the text with "lines" in a marked block at its end, which replaces any earlier block.  Other
- * assignments to the same settings are commented out, because programs that edit the file use the first
- * one they find.
+ * Returns the text with "lines" in a marked block at its end.  An earlier block loses its markers and
+ * its assignments to the same settings; its other lines are kept.  Such assignments elsewhere are
+ * commented out, because programs that edit the file use the first one they find.
  */
 extern const char *conf_with_block(const char *text, const char *lines);
 

@@ -28,8 +28,8 @@ extern bool debian_find(const char *data_dir, struct debian_server *d);
 
 /*
  * Returns an unused name under which the current user can register the server with postgresql-common, or
- * NULL if that is impossible.  In that case *why gives the reason.  It is NULL if the package is not
- * installed or pgbin is not Debian's.
+ * NULL if that is impossible.  In that case *why gives the reason, except that *why is NULL too if the
+ * package is not installed or pgbin is not Debian's.
  */
 extern const char *debian_free_name(const char *data_dir, const char *pgbin, int major, int port, const char **why);
 

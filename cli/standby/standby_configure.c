@@ -512,8 +512,8 @@ socket_directories(const struct standby *s, const struct primary *p)
 }
 
 /*
- * Returns the server's permanent name.  A new node is only briefly a standby, so it gets "mtm_" for
- * "standby_".
+ * Returns the server's permanent name.  A new node is only briefly a standby, so the prefix "standby_"
+ * of its name is replaced with "mtm_".
  */
 static const char *
 lasting_name(const struct standby *s)
@@ -632,7 +632,10 @@ standby_configure(const struct standby *s, const struct primary *p)
 	return rc == MTM_EXIT_OK && !check_certificate(s) ? MTM_EXIT_CONFIG : rc;
 }
 
-/* Reverses add_local_hba_rule(), including lines that the source had for another role */
+/*
+ * Returns the text of a pg_hba.conf without the entry that add_local_hba_rule() adds.  Such entries for
+ * other roles, inherited from the source, are removed too.
+ */
 const char *
 hba_without_our_login(const char *text)
 {

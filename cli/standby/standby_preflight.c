@@ -195,8 +195,9 @@ check_user(void)
 }
 
 /*
- * Checks for enabled subscriptions in unreplicated databases.  mtm.add_node() refuses them, because the
- * copy would compete with the source for their replication slots.
+ * Checks for enabled subscriptions in unreplicated databases, or in any database if the extension is too
+ * old to have mtm.subscriptions.  mtm.add_node() refuses them, because the copy would compete with the
+ * source for their replication slots.
  */
 static int
 check_subscriptions(const struct primary *p)

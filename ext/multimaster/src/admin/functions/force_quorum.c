@@ -7,8 +7,9 @@
  *  1. Without changing anything, check that every other member is either gone or a survivor.
  *  2. Make this node the only member of a cluster with a new ID, keeping its whole log.  The code calls
  *     this a "renewal" (consensus/worker/renewal.c).
- *  3. Add the other survivors to the new cluster with their existing databases.  Every entry that they
- *     have applied is in our log, because it was committed and our log is the longest.
+ *  3. Add the other survivors, except a referee, to the new cluster with their existing databases.
+ *     Every entry that they have applied is in our log, because it was committed and our log is the
+ *     longest.
  *
  * The cluster works from the end of step 2.  A survivor that fails to join in step 3 learns that it was
  * left out when it next contacts the others (renewal.c, N4), and must be rebuilt.
@@ -17,9 +18,9 @@
  * client disconnects.  A second call on this node waits for the lock.  A call on another survivor cannot
  * read the end of our log in the meantime, and so does not create a second new cluster.
  *
- * A member counts as gone only if its machine refuses the connection, which shows that no server is
- * listening.  A member that does not answer may just be cut off, and still be working with other
- * members.
+ * Without "force", a member counts as gone only if the attempt to connect shows that its server is not
+ * running, typically because its machine refuses the connection.  A member that does not answer may just
+ * be cut off, and still be working with other members.
  *
  */
 #include "postgres.h"
@@ -122,8 +123,8 @@ mtm_log_end(PG_FUNCTION_ARGS)
 }
 
 /*
- * Does libpq's error show, for every address that it tried, that no server is listening?  The
- * placeholder that answers for a node without data also counts as no server.
+ * Does libpq's error show, for every address that it tried, that no server is listening?  A rejection by
+ * "mtm node run" while it has no data yet (core/base/placeholder.h) also counts as no server.
  */
 static bool
 refused_everywhere(const char *error)

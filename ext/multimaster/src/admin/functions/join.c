@@ -4,12 +4,12 @@
  *		Makes this server the first node of an asynchronous cluster, or adds it to an existing one.
  *
  * mtm.join_cluster() works through one of the members, in five steps:
- *  1. Check, without changing anything, that this database is empty, that the servers are set up alike,
- *     and that this server and every member can connect to each other.
+ *  1. Check, without changing the cluster, that this database is empty, that the servers are set up
+ *     alike, and that this server and every active member can connect to each other.
  *  2. Call mtm.add_member() on the member.  That blocks writes in the cluster while we take a snapshot.
  *  3. Copy the snapshot's definitions and rows, while the cluster accepts writes again.  If DDL runs
  *     before the copy has locked the tables, go back to step 2.  The copy is committed only if the two
- *     databases then match in every aspect of their profiles.
+ *     databases then match in all properties that nodes must share (admin/setup_check/profile.c).
  *  4. Make this server a node.  It fetches the changes made since the snapshot, but refuses clients.
  *  5. When it has merged those changes, call mtm.activate_member().  The node then serves clients.
  *

@@ -15,8 +15,8 @@
  *     transaction: a WAL record that stores the log index and the XID as the progress of another origin.
  *     The entry counts as applied if that XID has committed.
  * P3. Two notes are used alternately, so that the note of the last commit survives until the next
- *     commit.  If a transaction fails, the next one overwrites its note.  The applier then applies that
- *     entry, and P1 holds for it.
+ *     commit.  If a transaction fails, its note does not count, and the next note overwrites it.  The
+ *     applier then applies that entry, and records the position as in P1 or P2.
  * P4. A note has room for only the low 32 bits of the index, and its XID is meaningful only for a
  *     limited time.  So at server start and every SETTLE_ENTRIES entries, we "settle" the position: we
  *     write it to the WAL as in P1, and clear the notes.

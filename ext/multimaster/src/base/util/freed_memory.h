@@ -14,9 +14,9 @@
 #define MTM_KEPT_FREE_BYTES		(4 * 1024 * 1024)
 
 /*
- * Makes glibc keep freed memory for reuse.  By default it would return the buffers of each large entry
- * and the executor state of each batch to the kernel, and the next entry or batch would take a page
- * fault for every page.
+ * Makes glibc keep freed memory for reuse.  By default it would return to the kernel the buffers of each
+ * large Raft log entry, and the executor state of each batch of transactions that are applied together.
+ * The next entry or batch would then take a page fault for every page.
  */
 static inline void
 mtm_keep_freed_memory(void)

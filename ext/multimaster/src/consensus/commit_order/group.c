@@ -16,8 +16,8 @@
  * 	 no group --the worker has taken proposals--> group, room = size
  * 	   --room is 0, or the time is over--> no group
  *
- * G1. Only the worker starts a group, and its own timer ends each one.  So no proposal depends on
- *     another session, and a restarted worker finds no group in progress.
+ * G1. Only the worker starts a group, and its own timer ends the group if nothing else does.  So no
+ *     proposal depends on another session, and a restarted worker finds no group in progress.
  * G2. A session first queues its proposal and then decrements room; the worker first ends the group and
  *     then reads the queue.  A session wakes the worker if it finds room at zero or brings it to zero,
  *     so no proposal is missed.

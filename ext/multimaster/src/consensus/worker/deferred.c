@@ -85,8 +85,8 @@ mtm_deferred_receive(struct order *order, const struct wire_msg *msg, uint64 now
 	if (msg->type == WIRE_PROPOSE || (msg->type != RAFT_MSG_APPEND_REPLY && n_deferred > 0))
 	{
 		/*
-		 * Deliver the deferred proposals first.  This message starts a round anyway, so there is no
-		 * point in waiting.
+		 * This message must not overtake the deferred proposals, so end the group and deliver them
+		 * first.
 		 */
 		mtm_database_end_group();
 		mtm_deferred_deliver(order, now_ms);

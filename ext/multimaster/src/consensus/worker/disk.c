@@ -162,7 +162,11 @@ mtm_disk_collect(uint64 now_ms)
 	if (job == DISK_IDLE || !log_job_finished(store, &status))
 		return;
 	disk_job = DISK_IDLE;
-	/* A failed trim cannot be retried, because the store has already forgotten the segment */
+
+	/*
+	 * A sync or vote that found the disk full is retried.  A failed trim cannot be, because the store
+	 * has already forgotten the segment.
+	 */
 	if (callbacks.stopped() || !(job == DISK_TRIM ? callbacks.ok(status) : written(status, now_ms)))
 		return;
 	if (job == DISK_SYNC)

@@ -14,7 +14,8 @@
  *     executes the request before it opens the log, and repeats that if the server crashes in the
  *     meantime.
  * N3. The node file determines which cluster the node belongs to.  It is written only when the new log
- *     is complete and durable, and the old log is removed only after that.
+ *     is complete and durable, and the old log is removed only after that.  The other survivors build no
+ *     new log: they write the node file, and then remove their old log.
  * N4. A lost node that returns connects to its former peers.  They recognize the old cluster ID, and
  *     tell it that it was left out.  It records that in its node file and no longer takes part in
  *     consensus, so that several lost nodes cannot form a majority again.  A node that is online ignores

@@ -127,9 +127,9 @@ extern uint64 mtm_recheck_scan(uint64 seen, uint64 upto, MtmEntryVisitor visitor
 /* ---- DDL that has committed while this transaction was open (concurrent_ddl.c) ---- */
 
 /*
- * These check whether DDL that committed concurrently affects this transaction, and raise an error if
- * so.  Call the first before shipping and the second afterwards.  The second advances the seen of the
- * keys, or returns false if the transaction must be shipped again.
+ * These check whether DDL that committed concurrently affects this transaction's statements, and raise
+ * an error if so.  Call the first before shipping and the second afterwards.  The second advances the
+ * seen of MTM_KEY_DDL as far as is safe, and returns false if the transaction must be shipped again.
  */
 extern void mtm_past_ddl_check(const struct cert_key *keys, unsigned n_keys, uint32 attempt);
 extern bool mtm_past_ddl_advance(struct cert_key *keys, unsigned n_keys);
@@ -147,10 +147,17 @@ extern bool mtm_past_ddl_check_local(bool may_retry);
 extern void mtm_past_ddl_refused(int node, const char *message);
 
 /*
- * Advances the seen of the transaction's rows past all DDL applied so far, and returns InvalidOid.  If
- * that DDL affects its rows, returns one of the affected tables instead.
+ * Advances the seen of DEFINITIONS_KEY past all entries applied so far, and returns InvalidOid.  That
+ * key stands for the functions and object names on which the transaction's rows rely; the keys of the
+ * rows themselves are not changed.  If DDL has changed one of those definitions, advances nothing and
+ * returns an affected table.
  */
 extern Oid	mtm_past_ddl_advance_rows(struct cert_key *keys, unsigned n_keys);
+
+/*
+ * Raises a serialization failure because the DDL in log entry "index" has changed a definition on which
+ * the transaction's rows rely.  relid is the affected table, if known.
+ */
 extern void mtm_past_ddl_raise_rows(Oid relid, uint64 index);
 
 /*
