@@ -95,7 +95,7 @@ const struct command node_commands[] = {
 		"mtm node add --from \"host=10.0.0.1 dbname=mydb user=postgres\" \\\n"
 		"    --dir /srv/node4 --host 10.0.0.4\n"
 		"mtm node add --from 2 -d \"host=10.0.0.1 dbname=mydb user=postgres\" \\\n"
-		"    --dir /srv/node4 --host 10.0.0.4 --tls --ca ca.crt",
+		"    --dir /srv/node4 --host 10.0.0.4 --tls --ca /etc/mtm/ca.crt",
 		.options = {OPT_FROM, OPT_DIR, OPT_NODE_HOST, OPT_STANDBY_PORT, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY,
 			OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE, OPT_PGBIN, OPT_TIMEOUT, OPT_KEEP, OPT_IF_NOT_EXISTS,
 			OPT_QUIET, OPT_HELP},

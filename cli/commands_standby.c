@@ -116,7 +116,7 @@ const struct command standby_commands[] = {
 		"visible in the process list.",
 		.example =
 		"mtm standby create --from \"host=db1 user=postgres\" --dir /srv/s1 \\\n"
-		"    --tls --ca ca.crt --slot\n"
+		"    --tls --ca /etc/mtm/ca.crt --slot\n"
 		"mtm standby create --from 2 -d \"host=10.0.0.1 dbname=mydb\" --dir /srv/s2",
 		.options = {OPT_FROM, OPT_DIR, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY, OPT_SLOT, OPT_WAL_ARCHIVE, OPT_SYNC,
 			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE,
@@ -172,7 +172,7 @@ const struct command standby_commands[] = {
 		"\"mtm standby create\", except that the server keeps its listen addresses. A\n"
 		"server managed by Debian's postgresql-common keeps its configuration.",
 		.example = "mtm standby rejoin --from \"host=db2 user=postgres\" \\\n"
-		"    --dir /var/lib/postgresql/18/main --tls --ca ca.crt --slot",
+		"    --dir /var/lib/postgresql/18/main --tls --ca /etc/mtm/ca.crt --slot",
 		.options = {OPT_FROM, OPT_DIR, OPT_DBNAME, OPT_TLS, OPT_CA, OPT_CERT, OPT_KEY, OPT_SLOT, OPT_WAL_ARCHIVE,
 			OPT_STANDBY_NAME, OPT_STANDBY_PORT, OPT_LISTEN, OPT_ADDRESS, OPT_ARCHIVE_COMMAND, OPT_MAX_RATE,
 			OPT_PGBIN, OPT_ALLOW_ONLINE, OPT_REPLACE_DIRECTORY, OPT_FORCE, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},

@@ -330,7 +330,11 @@ create_as_owner(void *arg)
 	process_catch_signals();
 	umask(0077);
 	if (s->cert != NULL && (access(s->cert, R_OK) != 0 || access(s->key, R_OK) != 0))
-		return fail(MTM_EXIT_CONFIG, "%s or %s cannot be read by the server's user", s->cert, s->key);
+	{
+		fail(MTM_EXIT_CONFIG, "%s or %s cannot be read by the server's user", s->cert, s->key);
+		hint("The server uses them where they are. Put them in a directory such as /etc/mtm, and make its user their owner.");
+		return MTM_EXIT_CONFIG;
+	}
 	rc = primary_open(c->inv, s, &p);
 	if (rc != MTM_EXIT_OK)
 		return rc;

@@ -288,6 +288,7 @@ with_tls(const struct standby *s, const char *conninfo)
 	if (access(ca, R_OK) != 0)
 	{
 		fail(MTM_EXIT_CONFIG, "the CA certificate %s cannot be read by the server's user", ca);
+		hint("Keep it in a place that all users can read, such as /etc/mtm/ca.crt. Later commands need it too.");
 		return NULL;
 	}
 	return text_format("%s sslmode=verify-full gssencmode=disable sslrootcert=%s", conninfo, conninfo_value(realpath(ca, NULL)));

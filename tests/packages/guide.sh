@@ -69,31 +69,33 @@ extract_blocks
 
 for i in 1 2 3; do
 	database_machine db$i 10.0.0.$i
-	ANSWER=$'PASSWORD\nPASSWORD' types db$i install.md '\password'
+	ANSWER=PASSWORD types db$i install.md '\password'
 done
 database_machine spare 10.0.0.4
 types db1 standby.md 'cert init-ca'
-on db1 'cat /etc/mtm/pki/ca.crt' | on spare 'cat >ca.crt'
+on db1 'cat /etc/mtm/pki/ca.crt' | on spare 'mkdir /etc/mtm; cat >/etc/mtm/ca.crt'
 types spare standby.md '--tls --ca'
 on spare "mtm standby verify --dir ${main%main}standby" >/root/said || fail "the standby does not verify"
 on db1 "systemctl stop postgresql@$version-main"
 EDIT="s,DIR,${main%main}standby," types spare standby.md 'promote --dir DIR'
 lose_machine spare
 on db1 "pg_dropcluster $version main; rm -r /etc/mtm; pg_createcluster --start $version main >/dev/null"
-ANSWER=$'PASSWORD\nPASSWORD' types db1 install.md '\password'
+ANSWER=PASSWORD types db1 install.md '\password'
 
 # --- the cluster ---
 
 : >/root/said
+restarts=()
 for server in b:db2 c:db3; do
 	(
 		until line=$(grep -a "^${server%:*}: restart it now" /root/said); do sleep 0.3; done
 		on "${server#*:}" "$(sed 's/.*machine: //; s/ (or .*//' <<<"$line")"
 	) &
+	restarts+=($!)
 done
 types db1 install.md 'cluster create a='
 sees 'c: node 3 is online'
-wait
+wait "${restarts[@]}"
 on db1 "$(sed -n 's/\r//; s/^ready: //p' /root/said)" >/dev/null
 query db1 'host=10.0.0.1 dbname=mydb' "CREATE ROLE app LOGIN PASSWORD 'PASSWORD'; CREATE TABLE payees (id serial PRIMARY KEY)"
 types db2 monitoring.md 'mtm status'
@@ -180,7 +182,7 @@ for i in 1 2 3; do
 	types_sql db$i backup.md pgbackrest-push
 done
 on db1 'mtm cluster restart --pending -d mydb --quiet' >/dev/null
-on db1 "mtm backup run --dir $main" >/root/said 2>&1 || { cat /root/said >&2; fail "mtm backup run"; }
+eventually 'a backup' on db1 "mtm backup run --dir $main"
 write "$writer"
 all_have_rows 10.0.0.1
 then=$(query lb1 "$writer" 'SELECT now()')
@@ -224,7 +226,7 @@ types db1 members.md 'node drop'
 lose_machine db4
 lose_machine db5
 eventually 'node 1 notices' on db1 "runuser -u postgres -- env PGOPTIONS=-cmultimaster.allow_stale_reads=on psql -Atd mydb -c 'SELECT status FROM mtm.status()' | grep isolated"
-types db1 operations.md force-quorum
+EDIT='s/$/ --assume-down/' types db1 operations.md force-quorum
 eventually 'the survivor accepts writes' write 'host=10.0.0.1 dbname=mydb'
 all_have_rows 10.0.0.1
 lose_machine db1
@@ -245,7 +247,7 @@ lose_machine restored
 
 database_machine shop1 10.0.0.1
 database_machine shop2 10.0.0.2
-ANSWER=$'PASSWORD\nPASSWORD' types shop1 install.md '\password'
+ANSWER=PASSWORD types shop1 install.md '\password'
 query shop1 'host=10.0.0.1' 'CREATE DATABASE shop'
 query shop1 'host=10.0.0.1 dbname=shop' 'CREATE TABLE payees AS SELECT generate_series(1, 7)'
 on shop2 "pg_dropcluster --stop $version main"

@@ -49,9 +49,9 @@ new_machine()
 		mount --bind /machines/backup "$0/root/srv/backup"
 		touch "$0/root/root/.variables"
 		# It must reap the daemons that have ended.
-		exec chroot "$0/root" bash -c "cd /; touch /started; sleep infinity & wait"' "$dir" &
+		exec chroot "$0/root" bash -c "cd /; touch /started; sleep infinity & wait"' "$dir" 2>"$dir/log" &
 	disown
-	eventually "$1 starts" test -e "$dir/upper/started"
+	eventually "$1 starts" bash -c "cat $dir/log; test -e $dir/upper/started"
 	init_of[$1]=$(tr -d ' ' <"/proc/$!/task/$!/children")
 	ip link add "$1" master bridge up type veth peer name eth0 netns "${init_of[$1]}"
 	on "$1" "hostname $1; ip link set lo up; ip link set eth0 up; ip address add $2/8 dev eth0; ln -s /packages/*.deb .
@@ -111,8 +111,10 @@ in_terminal()
 	on "$1" 'cat >typed' <<<"set -e -o pipefail; . ~/.variables
 $2
 export -p | sed -n '/ PG/p' >~/.variables"
-	on "$1" 'script -qec "bash typed" /dev/null; exit' <<<"${ANSWER:-yes}" >/root/said 2>&1 || rc=$?
-	[ $rc = "${EXPECT:-0}" ] || { printf '%s\n\n' "$2" >&2; cat /root/said >&2; fail "exit code $rc on $1"; }
+	# A prompt for a password discards what was typed before it.
+	on "$1" 'timeout 300 script --echo never -qec "bash typed" /dev/null; exit' >/root/said 2>&1 \
+		< <(while echo "${ANSWER:-yes}"; do sleep 0.5; done 2>/dev/null) || rc=$?
+	[ $rc = 0 ] || { printf '%s\n\n' "$2" >&2; cat /root/said >&2; fail "exit code $rc on $1"; }
 }
 
 # types MACHINE PAGE TEXT
@@ -140,7 +142,7 @@ types_with_proxy()
 types_sql()
 {
 	find_block "$2" "$3"
-	commands | on "$1" "cd /; runuser -u postgres -- psql -X -q -v ON_ERROR_STOP=1 -d ${DATABASE:-postgres} >/dev/null"
+	commands | on "$1" "cd /; runuser -u postgres -- env PGOPTIONS=-cclient_min_messages=warning psql -X -q -v ON_ERROR_STOP=1 -d ${DATABASE:-postgres} >/dev/null"
 	ok "$2 on $1: $3"
 }
 

@@ -48,8 +48,11 @@ test_packages()
 	cp -r "$build/packages" "$ready/packages"
 	cp "$here"/*.sh "$top"/docs/*.md "$ready/root/"
 	in_root "$ready" "$version" bash -euc '
-		{ apt-get update && apt-get install -y --download-only /packages/*.deb haproxy openssh-server pgbackrest pgbouncer; } >/root/download.log 2>&1 ||
-			{ tail -n 5 /root/download.log >&2; exit 1; }' || return
+		{
+			# separately, because each choice of alternatives may be needed
+			apt-get update && apt-get install -y --download-only /packages/*.deb &&
+				apt-get install -y --download-only /packages/*.deb haproxy openssh-server pgbackrest pgbouncer
+		} >/root/download.log 2>&1 || { tail -n 5 /root/download.log >&2; exit 1; }' || return
 	for script in ${SCRIPTS:-use servers tutorial guide}; do
 		use_packages "$ready" "$version" "$script" || rc=1
 	done

@@ -231,7 +231,7 @@ my $strict_reader = client(2);
 my $waiting = "SELECT count(*) FROM mtm.waits WHERE wait_event = 'MultimasterReadLease'";
 $watcher{2}->query("SET multimaster.$_") for 'read_consistency = local', 'allow_stale_reads = on';
 hang() or die "node 3 gets no lease\n";
-$stale_writer->put('Q', "COMMENT ON TABLE quiet IS 'newer'\0");
+$stale_writer->put('Q', "SELECT lo_put(7, 0, 'end')\0");
 poll_until(sub { $watcher{2}->query($waiting) == 1 }) or die "the commit is not held back\n";
 $_->put('Q', "SELECT my_node_id FROM mtm.status()\0") for $stale_reader, $strict_reader;
 poll_until(sub { $watcher{2}->query($waiting) == 3 }) or die "the queries are not held back\n";

@@ -154,7 +154,7 @@ mtm_exchange_sentence(void)
 			appendStringInfo(&text, "  Node %d has received this node's changes up to %s.", i,
 							 timestamptz_to_str(mtm_version_time(e.confirmed[i])));
 		if (members[i].connected && mtm_exchange_peer(i).excess_skew_us != 0)
-			appendStringInfo(&text, "  Its clock is %.1f s %s this one's: use NTP.", llabs(e.clock_ahead_us[i]) / 1e6,
+			appendStringInfo(&text, "  The clock of node %d is %.1f s %s this one's: use NTP.", i, llabs(e.clock_ahead_us[i]) / 1e6,
 							 e.clock_ahead_us[i] > 0 ? "ahead of" : "behind");
 	}
 	if (mtm_stuck_too_long())
