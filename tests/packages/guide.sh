@@ -240,7 +240,7 @@ EDIT="s/'2026[^']*'/'$then'/" types restored backup.md '--dir /srv/new --host'
 eventually 'the restored cluster has the rows of that time' has_rows 'host=10.0.0.1 dbname=mydb' "$rows_then"
 on restored "runuser -u postgres -- /usr/lib/postgresql/$version/bin/pg_ctl -s -D /srv/new stop; cp -a /srv/new /srv/node1; ip address add 10.9.0.1/8 dev eth0" 2>/dev/null
 types restored backup.md 'cluster clone'
-eventually 'so has its clone' has_rows 'host=10.9.0.1 dbname=mydb' "$rows_then"
+[ "$(on restored "cd /; runuser -u postgres -- psql -XAtd mydb -c 'SELECT count(*) FROM payees'")" = "$rows_then" ] || fail "its clone has other rows"
 lose_machine restored
 
 # --- a server with data, and a sandbox ---
