@@ -348,7 +348,8 @@ run_proxy_config_pgbouncer(const struct invocation *inv)
 	if (rc != MTM_EXIT_OK)
 		return rc;
 	opt.all_databases = databases_are_several(&view.databases);
-	opt.databases = cluster_is_standard(view.conn) ? &view.databases : NULL;
+	opt.databases = &view.databases;
+	opt.alias_all = cluster_is_standard(view.conn);
 	rc = choose_pooling(inv, old, &view, &opt);
 	if (rc == MTM_EXIT_OK)
 		choose_server_tls(inv, old, &view, &opt);

@@ -68,7 +68,8 @@ struct pgbouncer_options
 	const char *log_file;
 	const char *pid_file;
 	bool		all_databases;	/* route every other name to the writer */
-	const struct databases *databases;	/* these get NAME_writer and NAME_readers too; may be NULL */
+	const struct databases *databases;	/* no alias may hide one of these; may be NULL */
+	bool		alias_all;		/* the replicated ones among them get NAME_writer and NAME_readers too */
 	const char *server_tls;		/* the sslmode towards the nodes */
 	/* NULL: the setting is left out */
 	const char *server_ca;

@@ -90,7 +90,7 @@ databases_section(const char *database, const struct pgbouncer_options *opt)
 {
 	const char *s = entries(database, FRONT_ANY, opt);
 
-	for (int i = -1; opt->databases != NULL && i < opt->databases->others.n; i++)
+	for (int i = -1; opt->alias_all && i < opt->databases->others.n; i++)
 	{
 		const char *name = i < 0 ? opt->databases->home : opt->databases->others.item[i];
 

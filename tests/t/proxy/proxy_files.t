@@ -197,6 +197,11 @@ pooling();
 unlike(slurp("$dir/pools.ini"), qr/^(home_writer|a) = /m, 'no entry hides a database, or has a name that PgBouncer would misread');
 like($said, qr/not replicated on node 3: "legacy"/, 'a local database is named, also if only another node has it');
 like((config('haproxy', @haproxy))[1], qr/not replicated on node 3: "legacy"/, 'for HAProxy too');
+$c->query(1, 'CREATE DATABASE mydb_readers');
+mark_standard('off');
+like((config('pgbouncer'))[1], qr/^(?!.*^mydb_readers = ).*"mydb_readers" does not lead to database "mydb"/ms, 'no entry hides a database in a cluster that is not standard either');
+mark_standard('on');
+$c->query(1, 'DROP DATABASE mydb_readers');
 $c->query(3, 'DROP DATABASE legacy');
 $c->query(1, "DROP DATABASE $_") for 'home_writer', '"a = b"';
 
