@@ -32,7 +32,7 @@ static const struct command hba_commands[] = {
 		"automatic backups or this login are refused.",
 		.example = "mtm config hba set rules.conf -d mydb",
 		.arguments = {{"FILE", ARG_WORD, false, false, "the rules, in the format of pg_hba.conf"}},
-		.options = {NODE_TO_ASK, OPT_DRY_RUN, OPT_TIMEOUT, OPT_HELP},
+		.options = {NODE_TO_ASK, OPT_DRY_RUN, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_config_hba_set,
 	},
 	{
@@ -40,7 +40,7 @@ static const struct command hba_commands[] = {
 		.summary = "remove the cluster's access rules from all nodes",
 		.description = "The rest of each node's file is validated like new rules.",
 		.example = "mtm config hba reset -d mydb",
-		.options = {NODE_TO_ASK, OPT_DRY_RUN, OPT_TIMEOUT, OPT_HELP},
+		.options = {NODE_TO_ASK, OPT_DRY_RUN, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_config_hba_set,
 	},
 	{
@@ -83,7 +83,7 @@ const struct command config_commands[] = {
 		STOPPED_NODE,
 		.example = "mtm config set work_mem=64MB -d mydb",
 		.arguments = {{"NAME=VALUE", ARG_WORD, false, false, "the setting and its new value"}},
-		.options = {NODE_TO_ASK, OPT_DIR, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
+		.options = {NODE_TO_ASK, OPT_DIR, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_config_set,
 	},
 	{
@@ -97,7 +97,7 @@ const struct command config_commands[] = {
 		STOPPED_NODE,
 		.example = "mtm config reset work_mem -d mydb",
 		.arguments = {{"NAME", ARG_WORD, false, false, "the setting"}},
-		.options = {NODE_TO_ASK, OPT_DIR, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_HELP},
+		.options = {NODE_TO_ASK, OPT_DIR, OPT_FORMAT, OPT_JSON, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_config_reset,
 	},
 	{

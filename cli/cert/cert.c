@@ -15,6 +15,8 @@
 #include <openssl/x509v3.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "../base/command.h"
 #include "../base/process.h"
@@ -23,6 +25,21 @@
 #include "run.h"
 
 #define DAY_S 86400
+
+const char *
+in_dir(const char *dir, const char *name, const char *ending)
+{
+	return text_format("%s/%s%s", dir, name, ending);
+}
+
+void
+give_to_owner_of(const char *dir, const char *path)
+{
+	struct stat st;
+
+	if (geteuid() == 0 && stat(dir, &st) == 0 && chown(path, st.st_uid, st.st_gid) != 0)
+		warning("could not change the owner of %s to the owner of %s: %s", path, dir, strerror(errno));
+}
 
 bool
 openssl_run(const char *const *argv)

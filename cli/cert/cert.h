@@ -30,6 +30,11 @@ struct cert_facts
 	const char *expires;		/* not_after as "2027-11-22 06:05:53 UTC" */
 };
 
+/* DIR/NAME with that ending */
+extern const char *in_dir(const char *dir, const char *name, const char *ending);
+/* For root: gives a file to the owner of the directory, or warns */
+extern void give_to_owner_of(const char *dir, const char *path);
+
 /* Runs openssl with these words; false: an error was printed */
 extern bool openssl_run(const char *const *argv);
 
@@ -51,5 +56,13 @@ extern bool cert_name_ok(const char *name);
  * NAME.crt; names is a subjectAltName in openssl's syntax.
  */
 extern enum mtm_exit cert_make(const char *dir, const char *name, const char *names, int days);
+
+/* ---- cert_install.c; these print their errors ---- */
+/* Is it a data directory?  NULL is accepted. */
+extern enum mtm_exit cert_check_data_dir(const char *data_dir);
+/* Do NAME.key, NAME.crt and ca.crt in dir belong together, and are they valid now? */
+extern enum mtm_exit cert_check_issued(const char *dir, const char *name);
+/* Copies those three into a data directory, and has its server read them */
+extern enum mtm_exit cert_install(const char *dir, const char *name, const char *data_dir);
 
 #endif							/* CERT_H */

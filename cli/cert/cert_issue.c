@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * cert_issue.c
- *		mtm cert init-ca, issue, rotate and install
+ *		mtm cert init-ca, issue and rotate
  *
  *-------------------------------------------------------------------------
  */
@@ -10,7 +10,6 @@
 #include <arpa/inet.h>
 #include <ctype.h>
 #include <errno.h>
-#include <signal.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
@@ -22,20 +21,11 @@
 #include "../base/files.h"
 #include "../base/process.h"
 #include "../base/text.h"
-#include "../server/conf_text.h"
-#include "../server/debian.h"
-#include "../server/server_processes.h"
 #include "run.h"
 
 #define CA_DAYS 3650
 #define SERVER_DAYS 365
 #define MAX_DAYS 36500
-
-static const char *
-in_dir(const char *dir, const char *name, const char *ending)
-{
-	return text_format("%s/%s%s", dir, name, ending);
-}
 
 static bool
 exists(const char *path)
@@ -79,16 +69,6 @@ make_key(const char *path)
 	umask(0077);
 	unlink(path);
 	return openssl_run(argv) && chmod(path, 0600) == 0;
-}
-
-/* Gives a file to whom the directory belongs: root may keep the authority of another user */
-static void
-give_to_owner_of(const char *dir, const char *path)
-{
-	struct stat st;
-
-	if (geteuid() == 0 && stat(dir, &st) == 0 && chown(path, st.st_uid, st.st_gid) != 0)
-		warning("could not change the owner of %s to the owner of %s: %s", path, dir, strerror(errno));
 }
 
 /*
@@ -233,173 +213,6 @@ cert_make(const char *dir, const char *name, const char *names, int days)
 	return ok ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 
-/* SIGHUP to the server that runs in it */
-static void
-reload_server(const char *data_dir)
-{
-	struct server_state state;
-
-	server_inspect(data_dir, &state);
-	if (state.postmaster != 0 && kill(state.postmaster, SIGHUP) == 0)
-		progress("%s: reloading the server's certificate", data_dir);
-	else
-		progress("%s: the server is not running", data_dir);
-}
-
-/*
- * Has the server read what was put there, and not what another file says: Debian's
- * servers share one pair, which is not ours to replace.
- */
-static enum mtm_exit
-set_use(const char *data_dir)
-{
-	static const char *const settings[][2] = {{"ssl_cert_file", "server.crt"}, {"ssl_key_file", "server.key"}};
-	const char *path = in_dir(data_dir, "postgresql.auto", ".conf");
-	const char *text = file_read(path, true);
-	bool		changed = false;
-
-	text = text ? text : "";
-	for (size_t i = 0; i < sizeof(settings) / sizeof(settings[0]); i++)
-	{
-		const char *const names[] = {settings[i][0], NULL};
-		const char *used = server_setting(data_dir, settings[i][0]);
-
-		if (used == NULL || strcmp(used, settings[i][1]) == 0 ||
-			strcmp(used, text_format("%s/%s", data_dir, settings[i][1])) == 0)
-			continue;
-		progress("%s: changed %s from %s to %s", data_dir, settings[i][0], used, settings[i][1]);
-		text = text_format("%s%s", conf_without(text, names), conf_setting(settings[i][0], settings[i][1]));
-		changed = true;
-	}
-	if (!changed)
-		return MTM_EXIT_OK;
-	if (!conf_rewrite(path, text))
-		return MTM_EXIT_CONFIG;
-	give_to_owner_of(data_dir, path);
-	return MTM_EXIT_OK;
-}
-
-/* The command line goes before all files */
-static enum mtm_exit
-check_use(const char *data_dir)
-{
-	const char *used = server_setting(data_dir, "ssl_cert_file");
-
-	if (used == NULL && path_exists(in_dir(data_dir, "postmaster", ".opts")))
-		warning("could not read the server's settings; check that its ssl_cert_file is \"server.crt\"");
-	if (used == NULL || strcmp(used, "server.crt") == 0 || strcmp(used, in_dir(data_dir, "server", ".crt")) == 0)
-		return MTM_EXIT_OK;
-	fail(MTM_EXIT_CONFIG, "the server does not use the installed files: its ssl_cert_file is \"%s\"", used);
-	hint("Remove that setting from the server's command line.");
-	return MTM_EXIT_CONFIG;
-}
-
-/* What this authority did not issue cannot be made again */
-static bool
-back_up_installed(const char *dir, const char *data_dir)
-{
-	const char *ca = in_dir(dir, "ca", ".crt");
-	const char *crt = in_dir(data_dir, "server", ".crt");
-	const char *key = in_dir(data_dir, "server", ".key");
-	const char *verify[] = {"openssl", "verify", "-no_check_time", "-trusted", ca, crt, NULL};
-	const char *output;
-
-	return process_capture(verify, &output) == 0 || (file_back_up(crt, crt) && file_back_up(key, key));
-}
-
-/* Never removes an authority from root.crt, because other nodes or clients may still have its certificates. */
-static bool
-add_authority(const char *dir, const char *data_dir)
-{
-	const char *root = in_dir(data_dir, "root", ".crt");
-	const char *ca = file_read(in_dir(dir, "ca", ".crt"), false);
-	const char *trusted = exists(root) ? file_read(root, false) : "";
-	struct cert_facts facts;
-
-	if (ca == NULL || trusted == NULL)
-		return false;
-	if (strstr(trusted, ca) == NULL)
-	{
-		if (!file_back_up(root, root))
-			return false;
-		trusted = cert_parse(trusted, &facts) ? text_format("%s\n%s", trusted, ca) : ca;
-	}
-	if (!file_write(root, trusted, 0644))
-		return false;
-	give_to_owner_of(data_dir, root);
-	if (strcmp(trusted, ca) != 0)
-		progress("%s: its other authorities remain trusted until you remove them", root);
-	return true;
-}
-
-/* Does the data directory have a copy of this file, alone or among others? */
-static bool
-has_copy(const char *path, const char *installed)
-{
-	const char *text = file_read(path, true);
-	const char *there = file_read(installed, true);
-
-	return text != NULL && there != NULL && strstr(there, text) != NULL;
-}
-
-static bool
-is_installed(const char *dir, const char *name, const char *data_dir)
-{
-	const char *crt = server_setting(data_dir, "ssl_cert_file");
-	const char *key = server_setting(data_dir, "ssl_key_file");
-
-	/* like set_use(), which leaves the settings of a server alone if it cannot read them */
-	return (crt == NULL || strcmp(crt, "server.crt") == 0) && (key == NULL || strcmp(key, "server.key") == 0) &&
-		has_copy(in_dir(dir, name, ".crt"), in_dir(data_dir, "server", ".crt")) &&
-		has_copy(in_dir(dir, name, ".key"), in_dir(data_dir, "server", ".key")) &&
-		has_copy(in_dir(dir, "ca", ".crt"), in_dir(data_dir, "root", ".crt"));
-}
-
-/* Copies the pair and the authority into a data directory, and has its server read them */
-static enum mtm_exit
-cert_install(const char *dir, const char *name, const char *data_dir)
-{
-	const struct
-	{
-		const char *from;
-		const char *to;
-		mode_t		mode;
-	}			files[] = {
-		/* the key last: a server that reloads in between keeps its old pair */
-		{in_dir(dir, name, ".crt"), in_dir(data_dir, "server", ".crt"), 0644},
-		{in_dir(dir, name, ".key"), in_dir(data_dir, "server", ".key"), 0600},
-	};
-
-	if (is_installed(dir, name, data_dir))
-	{
-		/* an earlier command may have been interrupted just before this step */
-		reload_server(data_dir);
-		return nothing_changed("%s already has the certificate %s", data_dir, name);
-	}
-	if (!back_up_installed(dir, data_dir) || !add_authority(dir, data_dir))
-		return MTM_EXIT_CONFIG;
-	for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++)
-	{
-		if (!file_copy(files[i].from, files[i].to, files[i].mode))
-			return MTM_EXIT_CONFIG;
-		give_to_owner_of(data_dir, files[i].to);
-	}
-	progress("%s: server.crt, server.key and root.crt installed, for a server with ssl = on", data_dir);
-	if (set_use(data_dir) != MTM_EXIT_OK)
-		return MTM_EXIT_CONFIG;
-	reload_server(data_dir);
-	return check_use(data_dir);
-}
-
-/* Before a pair is made that would have nowhere to go.  Accepts NULL. */
-static enum mtm_exit
-check_install(const char *data_dir)
-{
-	if (data_dir == NULL || exists(in_dir(data_dir, "PG_VERSION", "")))
-		return MTM_EXIT_OK;
-	return fail(MTM_EXIT_CONFIG, "%s is not a data directory: it has no file PG_VERSION", data_dir);
-}
-
 static enum mtm_exit
 report_and_install(const struct invocation *inv)
 {
@@ -431,27 +244,6 @@ alternative_name(const char *host)
 		return text_format("DNS:%s", host);
 	fail(MTM_EXIT_USAGE, "--host \"%s\" is neither a host name nor an address", host);
 	return NULL;
-}
-
-/* Do the pair and the authority in dir belong together, and are they valid now?  A server would not start with a wrong key. */
-static enum mtm_exit
-check_issued(const char *dir, const char *name)
-{
-	const char *crt = in_dir(dir, name, ".crt");
-	const char *key = in_dir(dir, name, ".key");
-	const char *ca = in_dir(dir, "ca", ".crt");
-	const char *files[] = {crt, key, ca};
-	const char *verify[] = {"openssl", "verify", "-trusted", ca, crt, NULL};
-
-	for (size_t i = 0; i < sizeof(files) / sizeof(files[0]); i++)
-		if (access(files[i], R_OK) != 0)
-			return fail(MTM_EXIT_CONFIG, "could not read %s: %s", files[i], strerror(errno));
-	if (!cert_has_key(crt, key))
-		fail(MTM_EXIT_REFUSED, "%s is not the key of %s", key, crt);
-	else if (openssl_run(verify))
-		return MTM_EXIT_OK;
-	hint("Renew the certificate with \"mtm cert rotate\" on the CA's machine, and use all three of %1$s.crt, %1$s.key and ca.crt from there.", name);
-	return MTM_EXIT_REFUSED;
 }
 
 /* "DNS:db1, IP Address:10.0.0.1" as openssl prints it, in the syntax that it reads */
@@ -506,9 +298,9 @@ use_existing(const struct invocation *inv, const char *names)
 	const char *crt = in_dir(dir, name, ".crt");
 	struct cert_facts facts;
 	const char *error;
-	enum mtm_exit rc = check_issued(dir, name);
+	enum mtm_exit rc = cert_check_issued(dir, name);
 
-	if (rc != MTM_EXIT_OK || (rc = check_install(inv->option[OPT_INSTALL])) != MTM_EXIT_OK)
+	if (rc != MTM_EXIT_OK || (rc = cert_check_data_dir(inv->option[OPT_INSTALL])) != MTM_EXIT_OK)
 		return rc;
 	if (!cert_read(crt, &facts, &error))
 		return fail(MTM_EXIT_CONFIG, "%s", error);
@@ -561,7 +353,7 @@ run_cert_issue(const struct invocation *inv)
 		hint("\"mtm cert rotate %s %s\" replaces it.", dir, name);
 		return MTM_EXIT_REFUSED;
 	}
-	rc = check_install(inv->option[OPT_INSTALL]);
+	rc = cert_check_data_dir(inv->option[OPT_INSTALL]);
 	if (rc == MTM_EXIT_OK)
 		rc = cert_make(dir, name, names, days);
 	return rc == MTM_EXIT_OK ? report_and_install(inv) : rc;
@@ -597,24 +389,8 @@ run_cert_rotate(const struct invocation *inv)
 	if (facts.names[0] == '\0')
 		return fail(MTM_EXIT_CONFIG, "%s contains no host names, so sslmode=verify-full would reject it", crt);
 	progress("%s: the old one is %s", crt, cert_validity(&facts));
-	rc = check_install(inv->option[OPT_INSTALL]);
+	rc = cert_check_data_dir(inv->option[OPT_INSTALL]);
 	if (rc == MTM_EXIT_OK)
 		rc = cert_make(dir, name, names_as_read(facts.names), days);
 	return rc == MTM_EXIT_OK ? report_and_install(inv) : rc;
-}
-
-enum mtm_exit
-run_cert_install(const struct invocation *inv)
-{
-	const char *dir = inv->argument[0];
-	const char *name = inv->argument[1];
-	enum mtm_exit rc;
-
-	if (!cert_name_ok(name))
-		return MTM_EXIT_USAGE;
-	if (strcmp(name, "ca") == 0)
-		return fail(MTM_EXIT_USAGE, "the name \"ca\" is reserved for the certificate authority");
-	if ((rc = check_install(inv->argument[2])) != MTM_EXIT_OK || (rc = check_issued(dir, name)) != MTM_EXIT_OK)
-		return rc;
-	return cert_install(dir, name, inv->argument[2]);
 }

@@ -474,7 +474,7 @@ complete_existing(const struct invocation *inv, struct creation *c)
 		rc = set_consistency(c);
 	if (rc != MTM_EXIT_OK || !c->choices.all_databases ||
 		(databases_read(c->member[0].db, &d, COMPARE_MS) && d.replicates_new && d.local.n == 0 && text_list_has(&d.others, "template1")))
-		return rc == MTM_EXIT_OK && c->inherited == NULL ? nothing_changed("the cluster is as requested") : rc;
+		return rc == MTM_EXIT_OK && c->inherited == NULL ? nothing_changed("the cluster exists") : rc;
 	if (connection_value(c->member[0].db, "SELECT to_regclass('mtm.databases')", 0, COMPARE_MS) == NULL)
 	{
 		fail(MTM_EXIT_CONFIG, "--all-databases requires version 1.7 of the extension");

@@ -224,6 +224,8 @@ run_config_hba_set(const struct invocation *inv)
 		const bool	is_repeated = strcmp(former, rules) == 0 && online_nodes_have(&view, hex);
 
 		print_difference(rule_lines(former), rule_lines(rules));
+		if (strcmp(former, rules) == 0 && !is_repeated)
+			puts("but a node has other rules, which are replaced");
 		if (inv->argument[0] != NULL && rule_lines(rules).n == 0)
 			warning("%s has only comments, so this removes all of the cluster's access rules", inv->argument[0]);
 		if (!option_given(inv, OPT_DRY_RUN) &&

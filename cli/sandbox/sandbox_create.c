@@ -156,6 +156,9 @@ probe_directory(void *arg)
 static enum mtm_exit
 make_directory(struct sandbox *sb, bool *made)
 {
+	*made = false;
+	if (!directory_make_parents(sb->dir))
+		return MTM_EXIT_CONFIG;
 	*made = mkdir(sb->dir, 0755) == 0;
 	if (!*made && errno != EEXIST)
 		return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", sb->dir, strerror(errno));
@@ -482,7 +485,7 @@ run_sandbox_create(const struct invocation *inv)
 		return rc;
 
 	sandbox_clear_environment();
-	c.sb.dir = path_absolute(inv->argument[0]);
+	c.sb.dir = path_for_directory(inv->argument[0]);
 	if (c.sb.dir == NULL)
 		return MTM_EXIT_CONFIG;
 	if (option_given(inv, OPT_IF_NOT_EXISTS) && is_running_already(&c.sb))

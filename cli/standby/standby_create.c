@@ -469,6 +469,15 @@ check_existing_node(const struct creation *c, const struct primary *p)
 	return rc;
 }
 
+static bool
+same_option(const char *conninfo, const char *other, const char *keyword)
+{
+	const char *a = conninfo_option(conninfo, keyword);
+	const char *b = conninfo_option(other, keyword);
+
+	return strcmp(a ? a : "", b ? b : "") == 0;
+}
+
 /* Did "mtm standby create" make DIR from this source, and is it still a standby? */
 static enum mtm_exit
 check_existing_standby(const struct creation *c, const struct primary *p)
@@ -479,8 +488,10 @@ check_existing_standby(const struct creation *c, const struct primary *p)
 
 	if (rc != MTM_EXIT_OK)
 		return rc;
-	if (!found || strcmp(recorded.system_id, p->system_id) != 0 || strcmp(recorded.primary, c->s.primary) != 0)
-		return fail(MTM_EXIT_REFUSED, "%s exists, but was not created as a standby of %s", c->s.dir, c->s.primary);
+	/* Nodes that were copied from each other have the same system identifier. */
+	if (!found || strcmp(recorded.system_id, p->system_id) != 0 ||
+		!same_option(recorded.primary, c->s.primary, "host") || !same_option(recorded.primary, c->s.primary, "port"))
+		return fail(MTM_EXIT_REFUSED, "%s exists, but was not created as a standby of %s:%s", c->s.dir, p->host, p->port);
 	if (recorded.port != c->s.port || strcmp(recorded.name, c->s.name) != 0 ||
 		recorded.tls != c->s.tls || recorded.slot != c->s.slot || recorded.sync != c->s.sync)
 		return fail(MTM_EXIT_REFUSED, "%s is a standby of that server, but with another --port, --name, --tls, --slot or --sync", c->s.dir);

@@ -23,8 +23,8 @@ foreach my $verb (['destroy'], ['start'], ['stop'], ['status'], ['uri'], [ 'kill
 }
 mtm_fails('create in a directory that is not empty', 6, qr/is not empty/, 'sandbox', 'create', $dir);
 mtm_fails('create over a file', 6, qr/exists and is not a directory/, 'sandbox', 'create', "$dir/precious");
-mtm_fails('create below nothing', 2, qr/the directory \S+none, which would contain x, cannot be used/,
-	'sandbox', 'create', "$dir/none/x");
+mtm_fails('create below a file', 2, qr/precious\/none\/x cannot be used: Not a directory/,
+	'sandbox', 'create', "$dir/precious/none/x");
 ok(-e "$dir/precious", 'the file is still there');
 
 # A damaged marker

@@ -79,6 +79,7 @@ $local = $from;
 my $end_watch = watch_processes("$dir/processes");
 $said = mtm_ok('a standby over TLS', @create, '--ca', "$pki/ca.crt");
 my $processes = $end_watch->();
+mtm_is('a playbook repeats that', 0, qr/^nothing changed: /m, @create, '--ca', "$pki/ca.crt", '--if-not-exists');
 like($said, qr/max_slot_wal_keep_size on the primary is now \d+ MB \(disk size/, 'the slot has a limit');
 my ($secret) = slurp("$standby.mtm/passfile") =~ /:([0-9a-f]{64})$/m;
 ok(defined $secret, 'a password was made');

@@ -75,6 +75,8 @@ database_machine spare 10.0.0.4
 types db1 standby.md 'cert init-ca'
 on db1 'cat /etc/mtm/pki/ca.crt' | on spare 'mkdir /etc/mtm; cat >/etc/mtm/ca.crt'
 types spare standby.md '--tls --ca'
+EDIT='/pg_dropcluster/d; s/--slot/& --if-not-exists/' types spare standby.md '--tls --ca'
+sees '^nothing changed'
 on spare "mtm standby verify --dir ${main%main}standby" >/root/said || fail "the standby does not verify"
 on db1 "systemctl stop postgresql@$version-main"
 EDIT="s,DIR,${main%main}standby," types spare standby.md 'promote --dir DIR'

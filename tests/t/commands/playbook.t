@@ -8,7 +8,7 @@ use lib "$FindBin::Bin/..";
 
 use File::Copy qw(copy);
 use MtmCluster;
-use MtmCommand qw(mtm mtm_ok mtm_is psql_ok slurp);
+use MtmCommand qw(mtm mtm_ok mtm_is mtm_until_step psql_ok slurp);
 use MtmServer qw(free_ports pg_program run_as_server short_tempdir);
 use Test::More;
 
@@ -65,6 +65,19 @@ is(slurp("$stock->{data}/server.key"), $old_key, 'the server has kept its key');
 copy("$pki/ca.crt", $copied) or die $!;
 repeats("an installation without the CA's key", sub { slurp("$stock->{data}/server.crt") }, @install);
 is(slurp("$stock->{data}/server.key"), slurp("$pki/db1.key"), 'now it has the new one');
+chmod 0644, "$stock->{data}/server.key";
+changes('a key with which the server would not start', @install);
+is((stat "$stock->{data}/server.key")[2] & 0777, 0600, 'gets its mode back');
+for (my $step = 1;; $step++)
+{
+	mtm('cert', 'rotate', $pki, 'db1');
+	my (undef, undef, @steps) = mtm_until_step('INT', $step, 'rename', '^$', 'cert', 'install', $pki, 'db1', $stock->{data});
+	my @are_new = grep { slurp("$pki/db1.$_") eq slurp("$stock->{data}/server.$_") } qw(crt key);
+	isnt(scalar @are_new, 1, "an interrupt at rename $step leaves a pair");
+	next if @steps >= $step;
+	cmp_ok($step, '>', 2, 'both files were covered');
+	last;
+}
 copy("$dir/other/ca.key", $pki) or die $!;
 mtm_is('a CA with a wrong key', 6, qr/already exists/, 'cert', 'init-ca', $pki, '--if-not-exists');
 
@@ -79,6 +92,7 @@ changes('another value', 'config', 'set', 'work_mem=10MB', @at);
 $c->query(2, "ALTER SYSTEM SET work_mem = '11MB'");
 changes('the same value, which a node has overridden', 'config', 'set', 'work_mem=10MB', @at);
 is($work_mem->(), '10MB', 'that node has it again');
+unlike(mtm_ok('quietly', 'config', 'set', 'work_mem=10MB', '--quiet', @at), $SAME, 'without a report');
 repeats('a reset', $work_mem, 'config', 'reset', 'work_mem', @at);
 repeats('a secret', sub { 1 }, 'config', 'set', 'app.password=one', @at);
 changes('another secret, although both are masked', 'config', 'set', 'app.password=two', @at);
@@ -120,14 +134,14 @@ mtm_is('a former member', 6, qr/is not a member/, @add, $node, '--port', $port, 
 system('rm', '-r', $node) == 0 or die;
 mtm_is('what it has left beside its directory', 6, qr/rm -r \Q$node\E\.mtm$/m, @add, $node, '--port', $port, '--if-not-exists');
 
-my @sandbox = ('sandbox', 'create', "$dir/box", '--nodes', 2, '--port', free_ports(2), '--mode', 'asynchronous', '--if-not-exists');
-END { local $?; mtm('sandbox', 'destroy', "$dir/box") if $dir && -e "$dir/box" }
-repeats('an asynchronous sandbox', sub { slurp("$dir/box/sandbox.conf") }, @sandbox);
-chomp(my $uri = mtm('sandbox', 'uri', "$dir/box", 1));
+my @sandbox = ('sandbox', 'create', "$dir/new/box", '--nodes', 2, '--port', free_ports(2), '--mode', 'asynchronous', '--if-not-exists');
+END { local $?; mtm('sandbox', 'destroy', "$dir/new/box") if $dir && -e "$dir/new/box" }
+repeats('an asynchronous sandbox', sub { slurp("$dir/new/box/sandbox.conf") }, @sandbox);
+chomp(my $uri = mtm('sandbox', 'uri', "$dir/new/box", 1));
 psql_ok($uri, 'CREATE TABLE t (id int PRIMARY KEY)');
-mtm_ok('one node is stopped', 'sandbox', 'stop', "$dir/box", 2);
+mtm_ok('one node is stopped', 'sandbox', 'stop', "$dir/new/box", 2);
 is(psql_ok($uri, 'INSERT INTO t VALUES (1) RETURNING id'), '1', 'the other commits without a majority');
-mtm_ok('it is stopped', 'sandbox', 'stop', "$dir/box");
+mtm_ok('it is stopped', 'sandbox', 'stop', "$dir/new/box");
 mtm_is('and may then be incomplete', 6, qr/is a sandbox already/, @sandbox);
 
 done_testing();
