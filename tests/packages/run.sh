@@ -35,8 +35,12 @@ use_packages()
 
 test_packages()
 {
-	local version=$1 build=$dir/build-$1 clean=$dir/clean-$1 ready=$dir/ready-$1 script rc=0
+	local version=$1 build=$dir/build-$1 clean=$dir/clean-$1 ready=$dir/ready-$1 package script rc=0
 
+	# "make deb" must install whatever the build needs.
+	for package in build-essential $(build_packages 15 | tr , ' '); do
+		grep -qx "$package" "$top/packaging/debian-packages.txt" || fail "packaging/debian-packages.txt lacks $package"
+	done
 	make_root "$build" "${release[$version]}" "build-essential,$(build_packages "$version")" &&
 		make_root "$clean" "${release[$version]}" iproute2,systemd || return
 	printf '\n==== packages for PostgreSQL %s\n' "$version"
