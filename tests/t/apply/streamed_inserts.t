@@ -21,12 +21,12 @@ my $leases_end = time + 13;
 my $ROWS = 20_000;
 my $MIDDLE = $ROWS / 2;
 
-# The first spins, for S2 ends only what waits
+# The first spins, for S2 ends only what waits.  Its lock 2 shows that it has reached the middle.
 $c->query(1, <<"SQL");
 CREATE TABLE other (id int PRIMARY KEY, s text);
 CREATE FUNCTION works(id int) RETURNS int LANGUAGE plpgsql AS \$\$
 BEGIN
-	WHILE id = $MIDDLE AND NOT pg_try_advisory_xact_lock_shared(1) LOOP END LOOP;
+	WHILE id = $MIDDLE AND pg_try_advisory_xact_lock_shared(2) AND NOT pg_try_advisory_xact_lock_shared(1) LOOP END LOOP;
 	RETURN id;
 END \$\$;
 CREATE FUNCTION waits(id int) RETURNS int LANGUAGE plpgsql AS \$\$
@@ -245,6 +245,9 @@ for my $ddl ('ALTER TABLE t ADD more int DEFAULT 7', 'CREATE UNIQUE INDEX CONCUR
 	# with strong reads, the statement would be refused while the node is not online
 	my ($s, $gate) = stream_half('its worker starts anew', undef, 'SET multimaster.read_consistency = local');
 	my $pid = $c->worker_pid(1, 'consensus');
+	# likewise if it were still inserting rows
+	poll_until(sub { $c->query(1, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND objid = 2 AND pid = $s->{backend}") })
+		or die "the statement does not reach its middle\n";
 	$c->query(1, "SELECT pg_terminate_backend($pid)");
 	ends_elsewhere('the others roll it back');
 	ok($c->wait_online, 'the node is online again');
