@@ -129,7 +129,7 @@ mtm_ok('the standby is removed', 'standby', 'remove', '--dir', $standby);
 
 $c->compare_nodes;
 run_as_server(@stop);
-mtm_ok('the node is dropped', 'node', 'drop', 3, @at);
+mtm_ok('the node is dropped', 'node', 'drop', $c->query(1, "SELECT id FROM mtm.nodes() WHERE conninfo ~ 'port=$port\\M'"), @at);
 mtm_is('a former member', 6, qr/is not a member/, @add, $node, '--port', $port, '--if-not-exists');
 system('rm', '-r', $node) == 0 or die;
 mtm_is('what it has left beside its directory', 6, qr/rm -r \Q$node\E\.mtm$/m, @add, $node, '--port', $port, '--if-not-exists');
