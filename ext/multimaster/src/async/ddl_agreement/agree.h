@@ -105,7 +105,10 @@ extern void mtm_agree_before_change(Oid relid);
 
 /* Does this transaction hold the gate on all nodes? */
 extern bool mtm_agree_has_begun(void);
-/* Would DDL have to wait for another transaction, although this node has executed all committed DDL? */
+/*
+ * Returns true if another transaction holds this node's gate, so that our DDL would have to queue, and no
+ * stored DDL is unresolved here.  In that case, it also makes all committed DDL visible to the caller.
+ */
 extern bool mtm_agree_would_queue(void);
 /* Releases the gate on all nodes early, when the statement that took it has changed nothing */
 extern void mtm_agree_withdraw(void);

@@ -413,9 +413,9 @@ writes_any(const Oid *relids, int n)
 }
 
 /*
- * Called when the merge has journaled a conflict repair.  If that touched a blocked or held relation,
- * the DDL must wait until it is replicated.  Other repairs must not count, or the DDL might never find
- * all nodes caught up.
+ * Called when the merge has journaled a change of its own to resolve a conflict.  If that change wrote to
+ * a blocked or held relation, the DDL must wait until it has reached all nodes.  Other such changes are
+ * ignored, because a steady stream of them could keep the DDL waiting forever.
  */
 void
 mtm_writers_note_repair(void)

@@ -64,7 +64,10 @@ static const TableOption duplicate_merge = {2, "duplicate merge", DUPLICATES_SIN
 /* Table labels, indexed by the bitmask of their options */
 static const char *const table_labels[] = {NULL, "column_merge", "duplicate_merge", "column_merge, duplicate_merge"};
 
-/* The options that the last SECURITY LABEL on a table replaced, as read after it got its locks */
+/*
+ * A table's options just before this backend's latest SECURITY LABEL overwrote them.  They are read with
+ * the table locked, so that set_table_option() can detect a concurrent change.
+ */
 static int	replaced_options = 0;
 
 PG_FUNCTION_INFO_V1(mtm_set_delta_column);
