@@ -173,7 +173,7 @@ mtm_coord_exchange_changes_of(int lost)
 			ereport(NOTICE,
 					(errmsg("node %d may still lack changes from node %d", id, lost),
 					 mtm_coord_conn[id] == NULL ? errdetail("It is unreachable or disabled.") :
-					 errdetail("That node has not yet applied the changes of the others."),
+					 errdetail("Replication to node %d has stopped or is behind.", id),
 					 errhint("DDL is possible again when it has caught up, or has been removed too.")));
 	}
 }
