@@ -4,8 +4,8 @@
 #	skip_comparison($dir, 'reason');		# these end with a planted difference
 #	expect_disabled($dir, 3, 'reason');		# their node 3 ends disabled on purpose
 #
-# done_testing() calls compare_nodes(), and so does MtmCluster's destroy().  Nodes are found
-# by their data directories (MtmLogs.pm), so it does not matter who created them.
+# done_testing() calls compare_nodes(), and so do MtmCluster's destroy() and a timeout that ends the test.
+# Nodes are found by their data directories (MtmLogs.pm), so it does not matter who created them.
 #
 # The comparison is one assertion for each cluster.  It fails on a difference, on anything that
 # could not be compared on all online nodes, and on a disabled node, since that is often how a
@@ -27,6 +27,7 @@ use Time::HiRes qw(sleep time);
 
 use MtmLogs qw(data_directories running_server);
 use MtmServer qw(as_server_user pg_program);
+use MtmVerdict ();
 
 our @EXPORT_OK = qw(compare_nodes skip_comparison expect_disabled findings);
 
@@ -265,5 +266,8 @@ sub compare_nodes
 
 # This runs before the plan is printed.  After a test has died, its servers are gone by then.
 test2_stack()->top->follow_up(sub { compare_nodes() if ${^GLOBAL_PHASE} eq 'RUN' });
+
+# The retry of a test that has timed out must not hide a divergence.
+push @MtmVerdict::after_timeout, \&compare_nodes;
 
 1;

@@ -5,10 +5,11 @@
 # It is given up after MTM_TEST_LIMIT seconds, if that is set.
 #
 # tests/run retries a failed test only if the test has added its name to the
-# file MTM_TEST_TIMEOUTS.  It does so when no assertion has failed and the test has died of
+# file MTM_TEST_TIMEOUTS.  It does so when the test has died of
 #
 #	timed_out('no answer to ...');
 #
+# and no assertion has failed, including a last comparison of the nodes (MtmCompare.pm).
 # Never use that in a wait for data: a row that does not arrive may be a lost commit.
 package MtmVerdict;
 
@@ -28,6 +29,9 @@ our $SEED = $ENV{MTM_TEST_SEED} //= 1 + int rand 1_000_000;
 
 # What a node logs when its data does not fit a change from another node
 my $REPLICATION_STOPPED = qr/applier (?:cannot go on|failed and will retry)|node stops applying|cannot merge|diverge/;
+
+# Code that makes further assertions after a timeout, while the servers still run
+our @after_timeout;
 
 my $died_of_timeout;
 my $retry_forbidden;
@@ -68,6 +72,7 @@ $SIG{__DIE__} = sub {
 	# The test never gets to its checks, and a dead or diverged node may be why it waited.
 	if ($error =~ /^timed out: / && !dead_postmasters() && !log_lines(sub { /$REPLICATION_STOPPED/ }))
 	{
+		$_->() for $$ == $owner ? @after_timeout : ();
 		$died_of_timeout = 1;
 	}
 	else

@@ -27,6 +27,8 @@ $c->query(1, 'CREATE EXTENSION pg_surgery; CREATE TABLE t (id int PRIMARY KEY); 
 $c->query(1, 'INSERT INTO t VALUES (7)');
 $c->sync;
 ends('equal nodes pass', '', 0, qr/^ok 2 - final comparison of nodes 1 2 3$/m);
+ends('a timeout ends a test', q{timed_out('late')}, 1, qr/^ok 2 - final comparison of nodes 1 2 3$/m);
+ok(unlink($timeouts), 'which may be retried, as the nodes are equal');
 
 my $set_cost = "SET allow_system_table_mods = on; UPDATE pg_proc SET procost = %d WHERE proname = 'f'";
 $c->query(3, sprintf $set_cost, 7);
@@ -43,7 +45,8 @@ ends('a node may be down', '', 0, qr/only nodes 1 2 compared: node 3 is down/);
 $c->query(2, "SELECT heap_force_kill('t', ARRAY(SELECT ctid FROM t))");
 ends('a missing row fails, also with a node down', '', 1, qr/differs: public\.t \(id\)=\(7\)/);
 ends('and after a timeout', q{eval { timed_out('late') }}, 1, qr/differs/);
-ok(!-e $timeouts, 'which does not make the test flaky');
+ends('also one that ends the test', q{timed_out('late')}, 1, qr/differs/);
+ok(!-e $timeouts, 'neither makes the test flaky');
 ends('a test can opt out', q{MtmCompare::skip_comparison($dir, 'planted')}, 0, qr/^ok 2 # skip nodes not compared: planted/m);
 
 $c->start(3);
