@@ -56,7 +56,7 @@ deb:
 demo:
 	@scripts/install-packages.sh build
 	@scripts/phase.sh "Building multimaster" $(MAKE) -j$(JOBS) installed
-	@scripts/demo.sh $(DEMO_DIR) $(DEMO_PORT)
+	@scripts/demo.sh "$(DEMO_DIR)" $(DEMO_PORT)
 
 check: TESTS = check
 check-full: TESTS = check full

@@ -4,25 +4,44 @@
 #
 #	demo.sh [DIRECTORY [PORT]]
 #
-# Leaves a running three-node cluster in DIRECTORY; a former one there is
-# removed first.
+# Leaves a running three-node cluster in DIRECTORY.  A former one is removed
+# only from the default directory: elsewhere it may be the user's own.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
-dir=${1:-/tmp/multimaster-demo}
+default_dir=/tmp/multimaster-demo
+dir=${1:-$default_dir}
 port=${2:-7541}
 mtm=$here/../cli/mtm
 bin=${PGBIN:-$(${PG_CONFIG:-pg_config} --bindir)}
 database=bank
-work=$(mktemp -d)
+current_step=
+
+# libpq's variables, such as PGSSLMODE, are meant for the user's own servers.
+unset "${!PG@}"
 export PGBIN=$bin
 
-trap 'rm -rf "$work"' EXIT
-trap 'echo "The demo failed at: $BASH_COMMAND" >&2
-	[ ! -e "$dir/sandbox.conf" ] || echo "The servers and their logs are in $dir; \"$mtm sandbox destroy $dir\" removes them." >&2' ERR
+if [ -e "$dir/sandbox.conf" ] && [ "$dir" != "$default_dir" ]; then
+	echo "$dir already holds a sandbox.  Choose another DEMO_DIR, or remove it with \"mtm sandbox destroy\"." >&2
+	exit 1
+fi
+
+finish()
+{
+	local status=$?
+
+	rm -rf "$work"
+	[ "$status" != 0 ] || return 0
+	echo "The demo failed in this step: $current_step" >&2
+	[ ! -e "$dir/sandbox.conf" ] || echo "The servers and their logs are in $dir; \"$mtm sandbox destroy $dir\" removes them." >&2
+}
+
+work=$(mktemp -d)
+trap finish EXIT
 
 step()
 {
+	current_step=$*
 	printf '\n%s\n' "== $*"
 }
 
