@@ -1,8 +1,10 @@
 """Prepares what the jobs need: packages, the product for each PostgreSQL, and the test programs."""
 
 import contextlib
+import fcntl
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -15,6 +17,8 @@ from runner.plan import Job
 
 TOP = TESTS.parent
 MEMORY_NEEDED = 8 << 30
+# The caller's variables for make, and for libpq, which are meant for other servers than those of the tests
+NOT_INHERITED = re.compile(r"MAKEFLAGS|MAKELEVEL|MFLAGS|PG(?!BIN|SRC|CTLTIMEOUT)[A-Z]+")
 # Runs under provide.sh, which keeps the build for us until our end of the pipe closes.
 HOLD = ("import json, os, signal, sys; signal.signal(signal.SIGINT, signal.SIG_IGN); "
         "print(json.dumps([os.getcwd(), dict(os.environ)]), flush=True); sys.stdin.read()")
@@ -48,10 +52,28 @@ def data_directory() -> str:
     return "/tmp"
 
 
+def install(build: Build, cleanup: contextlib.ExitStack) -> None:
+    """All checkouts share the installed PostgreSQL.  While a run uses it, only runs of the same build may join."""
+    cache = subprocess.run([TOP / "scripts/cache-dir.sh", "versions"], stdout=subprocess.PIPE, text=True, check=False)
+    if cache.returncode != 0:
+        raise SystemExit(1)
+    lock = cleanup.enter_context(open(Path(cache.stdout.strip()) / "installed.lock", "w"))
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        build.make("Building multimaster", "all")
+        fcntl.flock(lock, fcntl.LOCK_SH)
+        if subprocess.run([TOP / "scripts/check-installed.sh"], env=build.environment, capture_output=True, check=False).returncode != 0:
+            raise SystemExit("another run is testing a different build in the installed PostgreSQL; wait until it has ended") from None
+    else:
+        build.make("Building multimaster", "installed")
+        fcntl.flock(lock, fcntl.LOCK_SH)
+
+
 def provide(arguments: tuple[str, ...], environment: dict[str, str], cleanup: contextlib.ExitStack) -> Build:
     if not arguments:
         build = Build(TOP, dict(environment))
-        build.make("Building multimaster", "installed")
+        install(build, cleanup)
         # Debian's psql and pgbench in /usr/bin are Perl wrappers, several times slower to start.
         build.environment["PATH"] = f"{build.bindir()}:{environment['PATH']}"
         return build
@@ -80,7 +102,7 @@ def make_programs(build: Build, jobs: list[Job]) -> None:
 
 def prepare(jobs: list[Job], cleanup: contextlib.ExitStack) -> dict[tuple[str, ...], Build]:
     """Returns the builds by Job.build.  They stay usable until "cleanup" is closed."""
-    environment = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "MAKELEVEL", "MFLAGS")}
+    environment = {name: value for name, value in os.environ.items() if not NOT_INHERITED.fullmatch(name)}
     sections = sorted({section for job in jobs for section in job.entry.needed("apt:")})
     Build(TOP, environment).call("scripts/install-packages.sh", "test", *sections)
     if any("psycopg2" in job.entry.needs for job in jobs):
@@ -89,7 +111,9 @@ def prepare(jobs: list[Job], cleanup: contextlib.ExitStack) -> dict[tuple[str, .
             raise SystemExit(1)
         environment["PATH"] = f"{python.stdout.strip()}:{environment['PATH']}"
 
-    data = environment.setdefault("MTM_TEST_DIR", data_directory())
+    data = environment["MTM_TEST_DIR"] = os.path.abspath(environment.get("MTM_TEST_DIR") or data_directory())
+    if not os.path.isdir(data):
+        raise SystemExit(f"MTM_TEST_DIR names {data}, which is not a directory")
     # What initdb makes, for copies of it; see tools/initdb.
     environment["MTM_TEST_INITDB"] = cleanup.enter_context(tempfile.TemporaryDirectory(prefix="mtm-initdb.", dir=data))
     if os.geteuid() == 0:

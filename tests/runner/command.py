@@ -22,6 +22,8 @@ from runner.plan import Job
 
 # Fixed, so that a failure points at a change.  Only the soak takes fresh seeds.
 DEFAULT_SEED = 1
+OLDEST_VERSION = 15
+FAILURES = ("failed", "timed out")
 INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -43,6 +45,8 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("name a run, such as \"check\", or a test")
     if options.jobs < 1:
         parser.error("--jobs must be at least 1")
+    if options.version is not None and options.version < OLDEST_VERSION:
+        parser.error(f"--version must be at least {OLDEST_VERSION}")
     return options
 
 
@@ -55,6 +59,8 @@ def below_tests(name: str) -> str:
 def find_jobs(options: argparse.Namespace, passes: list[list[str]], entries: list[manifest.Entry], seed: int) -> list[Job]:
     jobs = plan.select(entries, options, seed)
     if passes:
+        if options.tiers or options.sample is not None:
+            raise SystemExit("--tiers and --sample do not apply to a run; name files or directories instead")
         parser = argparse.ArgumentParser(prog="tests/manifest")
         plan.add_options(parser)
         jobs = []
@@ -66,6 +72,9 @@ def find_jobs(options: argparse.Namespace, passes: list[list[str]], entries: lis
             of_pass.cluster += options.cluster
             jobs += [job for job in plan.select(entries, of_pass, seed)
                      if not options.names or any(map(job.entry.is_below, options.names))]
+    for path in options.names:
+        if options.sample is None and not any(job.entry.is_below(path) for job in jobs):
+            raise SystemExit(f"no test of {path} is in the chosen run or tiers")
     if options.arguments is not None:
         if len({job.entry.file for job in jobs}) != 1:
             raise SystemExit('arguments after "--" need exactly one test file')
@@ -104,6 +113,12 @@ class Record:
             name = name[:110] + hashlib.md5(name.encode()).hexdigest()[:8]
         return self.directory / f"{name}{suffix}"
 
+    def failures(self, jobs: list[Job], seed: int) -> list[Result]:
+        """Those of the jobs whose last attempt with this seed has failed."""
+        verdicts = {line["test"]: line["verdict"] for line in self.lines() if line["seed"] == seed}
+        return [Result(job, verdicts[job.name], 0, reason="earlier in this round", log=self.log_of(job, ".log"))
+                for job in jobs if verdicts.get(job.name) in FAILURES]
+
     def add(self, result: Result, seed: int) -> None:
         with open(self.file, "a") as file:
             print(json.dumps({"test": result.job.name, "verdict": result.verdict, "seconds": round(result.seconds, 1),
@@ -120,7 +135,7 @@ def excerpt(log: Path) -> str:
 
 def summarize(results: list[Result], left_out: int, seconds: float, seed: int) -> int:
     """Prints what needs attention and the totals, and returns the number of failed tests."""
-    failed = [result for result in results if result.verdict in ("failed", "timed out")]
+    failed = [result for result in results if result.verdict in FAILURES]
     skipped = [result for result in results if result.verdict == "skipped"]
     print()
     for result in results:
@@ -142,8 +157,8 @@ def summarize(results: list[Result], left_out: int, seconds: float, seed: int) -
     return len(failed)
 
 
-def execute(jobs: list[Job], options: argparse.Namespace, record: Record, seed: int) -> list[Result]:
-    results: dict[Job, Result] = {}
+def execute(jobs: list[Job], options: argparse.Namespace, record: Record, seed: int, results: dict[Job, Result]) -> None:
+    """Adds to "results" as the tests end, so that the caller has them after an interrupt too."""
 
     def report(result: Result) -> None:
         record.add(result, seed)
@@ -164,7 +179,6 @@ def execute(jobs: list[Job], options: argparse.Namespace, record: Record, seed: 
         for arguments, build in ready.items():
             if "--coverage" in arguments:
                 build.call("tests/coverage/report.sh")
-    return list(results.values())
 
 
 def interrupt_once(*_: object) -> None:
@@ -203,12 +217,20 @@ def main() -> int:
         return 0
 
     for number in INTERRUPTS:
-        signal.signal(number, interrupt_once)
+        if signal.getsignal(number) != signal.SIG_IGN:  # as under nohup
+            signal.signal(number, interrupt_once)
     record.take(keep=bool(earlier))
+    ended: dict[Job, Result] = {}
     try:
-        results = execute(jobs, options, record, seed)
+        execute(jobs, options, record, seed, ended)
     except KeyboardInterrupt:
+        # The terminal may be gone.
+        with contextlib.suppress(OSError):
+            summarize(list(ended.values()), len(planned) - len(ended), time.monotonic() - started, seed)
         return 130
+    results = list(ended.values())
+    if soak and len(ended) == len(jobs):
+        results += record.failures([job for job in planned if job not in ended], seed)
     if options.record:
         seconds = {line["test"]: line["seconds"] for line in record.lines() if line["verdict"] == "passed"}
         manifest.record({job.entry: seconds[job.name] for job in reversed(planned) if job.name in seconds and job.entry in entries})

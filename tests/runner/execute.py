@@ -34,7 +34,7 @@ class Result:
 def judge(job: Job, code: int, output: str) -> tuple[str, int, str]:
     """Returns the verdict, the number of passed assertions, and the reason.  Other output than TAP counts as one."""
     passed = len(re.findall(r"^ok\b", output, re.M))
-    failed = len(re.findall(r"^not ok\b(?!.*# TODO)", output, re.M))
+    failed = len(re.findall(r"^not ok\b(?!.*(?<!\\)# TODO)", output, re.M))
     plans = [int(count) for count in re.findall(r"^1\.\.(\d+)", output, re.M)]
     if failed or code != 0:
         return "failed", passed, f"{failed} assertions failed" if failed else f"exit code {code}"

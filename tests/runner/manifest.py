@@ -76,7 +76,7 @@ def read() -> tuple[dict[str, list[list[str]]], list[Entry]]:
 
 def unlisted(entries: list[Entry], helpers: list[str]) -> list[str]:
     """The files that look like tests and would never run.  "helpers" are files and directories that are not tests."""
-    files = {str(path.relative_to(TESTS)) for path in TESTS.glob("**/*") if path.is_file()} - {entry.file for entry in entries}
+    files = {str(path.relative_to(TESTS)) for path in TESTS.glob("**/[!.]*") if path.is_file()} - {entry.file for entry in entries}
     return sorted(file for file in files
                   if (TEST_FILE.fullmatch(file) or (SCRIPT.fullmatch(file) and os.access(TESTS / file, os.X_OK))) and
                   "log" not in Path(file).parts and not any(map(Path(file).is_relative_to, [*helpers, "versions"])))

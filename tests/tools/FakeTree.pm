@@ -20,7 +20,7 @@ sub new
 
 	system('sh', '-c', 'cd "$0" && cp -r --parents .ci/run scripts/phase.sh tests/run tests/runner "$1"', "$FindBin::Bin/../..",
 		$self->{top}) == 0 or die "could not copy the runner\n";
-	$self->write('Makefile', "installed:\ncheck:\n\ttests/run check\n");
+	$self->write('Makefile', "all installed:\ncheck:\n\ttests/run check\n");
 	$self->write('tests/tools/Makefile', "all:\n");
 	$self->write_script('scripts/cache-dir.sh', "echo $self->{top}/build");
 	$self->write_script('scripts/install-packages.sh', qq{echo "\$*" >$self->{top}/packages});

@@ -21,7 +21,7 @@ sub new_tree
 	{
 		my ($name) = $file =~ m{/(\w+)};
 		$tree->write_script("tests/$file", <<~"SH");
-			echo "$name\$SERVER\$MTM_TEST_CLUSTER\$EXTRA\$1" >>../../ran
+			echo "$name\$SERVER\$MTM_TEST_CLUSTER\$PGSSLMODE\$EXTRA\$1" >>../../ran
 			echo "+$name" >>../../order; sleep \${PAUSE:-0}; echo "-$name" >>../../order
 			[ ! -e ../../$name.fails ] || printf 'not '
 			printf 'ok\\n1..1\\n'
@@ -64,6 +64,10 @@ is(run('tests/run full tests/t/b.t --cluster relaxed'), '0 b99relaxed', 'a part 
 is(run('tests/run t/a.t -- x'), '0 ax', 'other arguments');
 is(run('cd tests/t && ../run b.t'), '0 b', 'a path from the current directory');
 like(run('tests/run t/nothing.t') . $output, qr/^1 .*no run or test named/, 'an unknown name is an error');
+like(run('tests/run check t/a.t t/b.t') . $output, qr{^1 no test of t/b\.t is in}, 'so is a test that the run does not have');
+like(run('tests/run check --sample 1') . $output, qr/^1 .*do not apply to a run/, 'and an option that it would ignore');
+like(run('tests/run check --version 14') . $output, qr/^2 .*must be at least 15/s, 'and an unsupported version');
+is(run('touch tests/t/._a.t; PGSSLMODE=require tests/run t/a.t'), '0 a', "hidden files and libpq's variables are ignored");
 
 $tree->write_script('tests/t/deep/new.t', 'true');
 like(run('tests/run check') . $output, qr{^1 tests/t/deep/new\.t is missing from tests/manifest}, 'a file that is not listed fails the run');
@@ -88,6 +92,7 @@ like(run('.ci/run') . $output, qr/^1 .*\n1 passed, 1 failed, 1 skipped\n\z/s, 'a
 
 my %wrong = (silent => 'true', no_plan => 'echo ok', short => 'echo 1..2; echo ok', exit_code => 'echo ok; echo 1..1; exit 3',
 	not_ok => 'echo not ok; echo 1..1', killed => 'echo ok; echo 1..1; kill -KILL $$', empty => 'echo 1..0',
+	todo_in_name => q{echo 1..2; echo ok; printf '%s\n' 'not ok 2 - a \# TODO'},
 	bails_out => 'echo 1..1; echo ok; echo "Bail out!"', child_skips => 'echo 1..3; echo ok; echo "1..0 # SKIP child"');
 new_tree(join '', map { "check 1 - t/$_.t\n" } keys %wrong);
 $tree->write_script("tests/t/$_.t", $wrong{$_}) for keys %wrong;
@@ -105,6 +110,20 @@ new_tree("check 2 - t/a.t\ncheck 1 - t/b.t\n");
 $tree->write_script("tests/t/$_.t", "trap 'kill \$PPID; sleep 0.5; echo $_ >>../../ran; exit 1' TERM; touch ../../$_.runs; "
 	  . 'until [ -e ../../a.runs -a -e ../../b.runs ]; do sleep 0.1; done; kill $PPID; sleep 600 & wait') for qw(a b);
 is(run('tests/run t --jobs 2'), '130 a b', 'every test cleans up, however often the run is interrupted');
+
+new_tree("check 1 - t/a.t\n");
+$tree->write_script('tests/t/a.t', 'kill -HUP $PPID; sleep 0.5; echo a >>../../ran; echo ok; echo 1..1');
+is(run('nohup tests/run t </dev/null'), '0 a', 'under nohup, a run outlives its terminal') or diag($output);
+
+# --- two runs at once ---
+
+new_tree("check: --tiers check\ncheck 1 - t/a.t\nfull 1 - t/b.t\n");
+$tree->write('Makefile', "all:\ninstalled:\n\techo install >>ran\n");
+$tree->write_script('tests/t/a.t', '../run t/b.t >../../second 2>&1; echo ok; echo 1..1');
+$tree->write_script('scripts/check-installed.sh', 'true');
+is(run('tests/run check'), '0 b install', 'a second run of the same build installs nothing');
+$tree->write_script('scripts/check-installed.sh', 'false');
+like(run('tests/run check; cat second') . $output, qr/^0 install.*another run is testing a different build/s, 'one of another build is refused');
 
 # --- order ---
 
@@ -141,8 +160,10 @@ is(run('tests/run t --continue'), '1 c-1', '--continue repeats only what has not
 $tree->write_script('tests/t/d.t', 'echo d$1 >>../../ran; [ -e ../../go ] || { kill $PPID; sleep 600; }; echo ok; echo 1..1');
 my ($seed) = run('tests/run soak --jobs 1') =~ /^130 a-(\d+) b-\1 c-\1 d-\1$/;
 ok($seed, 'the soak is interrupted') or diag($output);
+like($output, qr{^FAILED t/c\.t}m, 'and reports what has failed so far');
 is(run('tests/run soak t/a.t --seed 7; printf \'{"test": "t/\' >>build/tests/soak/results'), '0 a-7', 'one of its tests is repeated');
-is(run('touch go; tests/run soak'), join(' ', 0, map { "$_-$seed" } 'd' .. 'h'), 'it continues there, with the same seed');
+is(run('touch go; tests/run soak'), join(' ', 1, map { "$_-$seed" } 'd' .. 'h'), 'it continues there, with the same seed');
+like($output, qr{^FAILED t/c\.t[^\n]*earlier in this round.*^5 passed, 1 failed}ms, 'the end of the round reports all its failures');
 like(run('tests/run soak'), qr/^1 a-(?!$seed )(\d+)(?: \w-\1){7}$/, 'and then begins a round with a fresh one');
 like(run('tests/run soak --minutes 0') . $output, qr/^0 .*8 not run/s, 'no test starts after the given time');
 
