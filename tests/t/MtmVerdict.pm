@@ -10,7 +10,7 @@
 #	timed_out('no answer to ...');
 #
 # and no assertion has failed, including a last comparison of the nodes (MtmCompare.pm).
-# Never use that in a wait for data: a row that does not arrive may be a lost commit.
+# Never use timed_out() in a wait for data: a row that does not arrive may be a lost commit.
 package MtmVerdict;
 
 use strict;

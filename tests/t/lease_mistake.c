@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
  * lease_mistake.c
- *		Makes order_lease.c break a rule in the libraries of "make lease-mutations".
+ *		Makes order_lease.c break a rule in the libraries of long/lease_mutation.sh.
  *
  * MISTAKE is the name of that rule.
  *

@@ -1,7 +1,7 @@
 # With read leases, histories stay serializable in real time while nodes hang, crash, and are dropped and
 # added again.  tests/faults/consistency.pl adds network partitions.
 #
-# "make lease-mutations" sets MTM_TEST_MUTANT to a library that omits a wait.  The same faults must then
+# lease_mutation.sh sets MTM_TEST_MUTANT to a library that omits a wait.  The same faults must then
 # lead to stale reads.
 use strict;
 use warnings;
