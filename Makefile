@@ -25,6 +25,12 @@ JOBS ?= $(shell nproc 2>/dev/null || echo 2)
 EXTENSIONS = $(patsubst %/Makefile,%,$(sort $(wildcard ext/*/Makefile)))
 CLEANED = core cli $(EXTENSIONS) $(patsubst %/Makefile,%,$(shell grep -l '^clean:' tests/*/Makefile))
 
+# A relative path would not be found from the subdirectories.  MAKEOVERRIDES hands the value on to
+# them in place of the one from the command line.
+ifneq ($(findstring /,$(filter-out /% ~%,$(firstword $(PG_CONFIG)))),)
+override PG_CONFIG := $(CURDIR)/$(PG_CONFIG)
+MAKEOVERRIDES += PG_CONFIG=$(PG_CONFIG)
+endif
 export PG_CONFIG
 
 all: core $(EXTENSIONS) cli
