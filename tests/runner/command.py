@@ -211,6 +211,7 @@ def main() -> int:
         jobs = planned = find_jobs(options, passes, entries, seed)
 
     if options.list:
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # for "| head"
         for job in jobs:
             print(f"{job.entry.tier:<8}{job.entry.seconds or '?':>5}  {job.name}")
         print(f"{len(jobs)} tests, which usually take {sum(job.seconds for job in jobs) / 60:.0f} minutes one after the other")

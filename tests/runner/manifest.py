@@ -11,8 +11,9 @@ TESTS = Path(__file__).resolve().parent.parent
 MANIFEST = TESTS / "manifest"
 TIERS = ("check", "full", "release", "soak")
 NEEDS = re.compile(r"cpu|idle|installed|root|alone|serial|psycopg2|upgrade-to-\d+|apt:\w+")
-TEST_FILE = re.compile(r".*\.t|unit/test_\w+\.c|fuzz/fuzz_\w+\.c|sim/sim_[a-z0-9]+\.c|\w+/\w+\.pl")
+TEST_FILE = re.compile(r".*\.(t|pl)|unit/test_.*\.c|fuzz/fuzz_.*\.c")
 SCRIPT = re.compile(r".*\.(py|sh)")
+C_SOURCE = re.compile(r"(unit|sim)/.*\.c")
 
 
 @dataclass(frozen=True)
@@ -74,12 +75,21 @@ def read() -> tuple[dict[str, list[list[str]]], list[Entry]]:
     return runs, entries
 
 
+def looks_like_test(file: str) -> bool:
+    """Scripts and C files are tests if they are programs, rather than modules of one."""
+    if TEST_FILE.fullmatch(file):
+        return True
+    if SCRIPT.fullmatch(file):
+        return os.access(TESTS / file, os.X_OK)
+    return bool(C_SOURCE.fullmatch(file) and re.search(rb"^(int\s+)?main\s*\(", (TESTS / file).read_bytes(), re.M))
+
+
 def unlisted(entries: list[Entry], helpers: list[str]) -> list[str]:
     """The files that look like tests and would never run.  "helpers" are files and directories that are not tests."""
     files = {str(path.relative_to(TESTS)) for path in TESTS.glob("**/[!.]*") if path.is_file()} - {entry.file for entry in entries}
     return sorted(file for file in files
-                  if (TEST_FILE.fullmatch(file) or (SCRIPT.fullmatch(file) and os.access(TESTS / file, os.X_OK))) and
-                  "log" not in Path(file).parts and not any(map(Path(file).is_relative_to, [*helpers, "versions"])))
+                  if looks_like_test(file) and "log" not in Path(file).parts and
+                  not any(map(Path(file).is_relative_to, [*helpers, "versions"])))
 
 
 def record(durations: dict[Entry, float]) -> None:

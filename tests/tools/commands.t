@@ -1,4 +1,5 @@
-# ../run selects, orders and judges tests as the manifest says, and .ci/run adds up its two parts.
+# ../run selects, orders and judges tests as the manifest says, .ci/run adds up its two parts, and
+# the Makefile hands PG_CONFIG on.
 
 use strict;
 use warnings;
@@ -74,8 +75,24 @@ like(run('tests/run check') . $output, qr{^1 tests/t/deep/new\.t is missing from
 $tree->write_script("tests/t/deep/$_", 'true') for qw(sweep.sh fetch.sh);
 like(run('rm tests/t/deep/new.t; echo helpers: t/deep/fetch.sh >>tests/manifest; tests/run check') . $output,
 	qr{^1 tests/t/deep/sweep\.sh is missing from tests/manifest\n\z}, 'so does a script that is not named as a helper');
+my @programs = qw(sim/sim_two_words.c t/deep/load.pl t/two-words.pl unit/raft.c);
+$tree->write("tests/$_", "int\nmain(void)\n") for @programs;
+$tree->write('tests/sim/sim_two_parts.c', "static void\nremain(void)\n");
+run('rm tests/t/deep/sweep.sh; tests/run check');
+is_deeply([ $code, $output =~ m{^tests/(\S+) is missing}mg ], [ 1, @programs ], 'so does a Perl or C program of any name, but not a C module');
+unlink map { "$tree->{top}/tests/$_" } @programs;
 like(run('rm -r tests/t/deep tests/t/b.t; tests/run check') . $output, qr{^1 .*line 7: tests/t/b\.t does not exist},
 	'and so does a listed file that is gone');
+
+# --- the Makefile ---
+
+$tree = FakeTree->new;
+$tree->write('core/Makefile', "all:\n\t\$(PG_CONFIG)\n\t\$\$PG_CONFIG\n");
+$tree->write_script('pg/pg_config', "echo found >>$tree->{top}/ran");
+for my $command ('make core PG_CONFIG=pg/pg_config', 'PG_CONFIG=./pg/pg_config make core', 'make core PG_CONFIG=$PWD/pg/pg_config')
+{
+	is(run("cp $FindBin::Bin/../../Makefile . && $command </dev/null"), '0 found found', "$command applies in subdirectories") or diag($output);
+}
 
 # --- .ci/run ---
 
