@@ -17,14 +17,13 @@ import time
 from pathlib import Path
 
 from runner import builds, manifest, plan
-from runner.execute import Result, Running, run_all
+from runner.execute import INTERRUPTS, Result, Running, run_all
 from runner.plan import Job
 
 # Fixed, so that a failure points at a change.  Only the soak takes fresh seeds.
 DEFAULT_SEED = 1
 OLDEST_VERSION = 15
 FAILURES = ("failed", "timed out")
-INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def parse_arguments() -> argparse.Namespace:

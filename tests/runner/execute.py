@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,6 +17,7 @@ from runner.plan import CLUSTERS, Job
 
 # Time for a test to report what it waits for, and to remove its servers
 GRACE_SECONDS = 60
+INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 @dataclass
@@ -136,6 +137,21 @@ def may_start(job: Job, beside: list[Job], slots: int) -> bool:
                    for other in beside)
 
 
+@contextlib.contextmanager
+def interrupts_deferred() -> Iterator[None]:
+    """Handles an interrupt only after the block.  Blocking the signals would not do, because a child inherits that."""
+    caught: list[int] = []
+    handlers = {number: signal.signal(number, lambda number, _: caught.append(number))
+                for number in INTERRUPTS if signal.getsignal(number) != signal.SIG_IGN}
+    try:
+        yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+        if caught:
+            signal.raise_signal(caught[0])
+
+
 def end_all(running: list[Running]) -> None:
     for test in running:
         test.ask_to_end()
@@ -160,15 +176,18 @@ def run_all(jobs: list[Job], start: Callable[[Job], Running], report: Callable[[
                     report(Result(job, "skipped", 0, reason="needs root"))
                 elif may_start(job, [other.job for other in running], slots):
                     waiting.remove(job)
-                    running.append(start(job))
+                    # A test that has started but is not in the list would outlive the run.
+                    with interrupts_deferred():
+                        running.append(start(job))
             time.sleep(0.05)
             for test in list(running):
                 result = test.result()
                 if verbose:
                     test.show_output()
                 if result:
-                    running.remove(test)
-                    report(result)
+                    with interrupts_deferred():
+                        running.remove(test)
+                        report(result)
     finally:
         if running:
             end_all(running)

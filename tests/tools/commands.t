@@ -128,6 +128,18 @@ $tree->write_script("tests/t/$_.t", "trap 'kill \$PPID; sleep 0.5; echo $_ >>../
 	  . 'until [ -e ../../a.runs -a -e ../../b.runs ]; do sleep 0.1; done; kill $PPID; sleep 600 & wait') for qw(a b);
 is(run('tests/run t --jobs 2'), '130 a b', 'every test cleans up, however often the run is interrupted');
 
+$tree->write('slow/sitecustomize.py', <<'PYTHON');
+import os, subprocess, time
+class Popen(subprocess.Popen):
+    def __init__(self, command, **options):
+        super().__init__(command, **options)
+        while command == ["./b.t"] and not os.path.exists("b.runs"):
+            time.sleep(0.1)
+        time.sleep(0.5 if command == ["./b.t"] else 0)
+subprocess.Popen = Popen
+PYTHON
+is(run('rm a.runs b.runs; PYTHONPATH=slow tests/run t --jobs 2'), '130 a b', 'so does one that is just being started') or diag($output);
+
 new_tree("check 1 - t/a.t\n");
 $tree->write_script('tests/t/a.t', 'kill -HUP $PPID; sleep 0.5; echo a >>../../ran; echo ok; echo 1..1');
 is(run('nohup tests/run t </dev/null'), '0 a', 'under nohup, a run outlives its terminal') or diag($output);
