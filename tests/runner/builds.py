@@ -98,6 +98,10 @@ def make_programs(build: Build, jobs: list[Job]) -> None:
         if subprocess.run(["make", "-q", "-C", f"tests/{suite}", *names], cwd=build.tree, env=build.environment,
                           capture_output=True, check=False).returncode != 0:
             build.make(f"Building {(build.tree / 'tests' / suite).relative_to(TOP)}", "-C", f"tests/{suite}", *sorted(names))
+    # A test would compile them itself, but with an empty cache that can take longer than its time limit.
+    if any(job.entry.suite == "upgrade" and "installed" in job.entry.needs for job in jobs):
+        build.call(TOP / "scripts/phase.sh", "Building earlier releases",
+                   "perl", "-Itests/t", "-Itests/upgrade", "-MMtmRelease", "-e", "MtmRelease->build")
 
 
 def prepare(jobs: list[Job], cleanup: contextlib.ExitStack) -> dict[tuple[str, ...], Build]:

@@ -176,6 +176,13 @@ $tree->write_script('tests/t/b.t', 'sed -i "1i # edited meanwhile" ../manifest; 
 run('tests/run t/b.t --record');
 like(($tree->run('cat tests/manifest'))[1], qr/\A# edited meanwhile\ncheck 2 serial t\/a\.t\ncheck +\d+  serial t\/b\.t\n/, '... also after an edit');
 
+new_tree("check 1 installed upgrade/a.t\ncheck 1 installed t/b.t\n");
+$tree->write('tests/upgrade/MtmRelease.pm', 'sub MtmRelease::build { system "echo compiled >>order" } 1');
+run('tests/run upgrade');
+is("$code " . order(), '0 compiled+a-a', 'earlier releases are compiled before the time of an upgrade test begins');
+run('tests/run t');
+is("$code " . order(), '0 +b-b', 'but not for other tests');
+
 # --- samples, --continue and the soak ---
 
 new_tree(join '', "soak: --tiers soak\n", map { "soak 10 - t/$_.t -\$SEED\n" } 'a' .. 'h');

@@ -153,9 +153,10 @@ sub released_for_slow_test
 	return $ENV{MTM_TEST_RELEASES} ? @all : @all[ 0, -1 ];
 }
 
-# Compiles them for tests to come
+# tests/run compiles them before any test starts.  Without the history, the tests say what is missing.
 sub build
 {
+	return if why_not();
 	_build(@$_) for _commits();
 	return;
 }
