@@ -11,6 +11,8 @@ use Test::More;
 
 my $c = MtmCluster->new;
 my $timeouts = "$c->{dir}.timeouts";
+# With "--cluster down" there are five nodes, and the last one is away.
+my $fourth = $c->away_node ? ' 4' : '';
 
 sub ends
 {
@@ -26,8 +28,8 @@ sub ends
 $c->query(1, 'CREATE EXTENSION pg_surgery; CREATE TABLE t (id int PRIMARY KEY); CREATE FUNCTION f() RETURNS int RETURN 1');
 $c->query(1, 'INSERT INTO t VALUES (7)');
 $c->sync;
-ends('equal nodes pass', '', 0, qr/^ok 2 - final comparison of nodes 1 2 3$/m);
-ends('a timeout ends a test', q{timed_out('late')}, 1, qr/^ok 2 - final comparison of nodes 1 2 3$/m);
+ends('equal nodes pass', '', 0, qr/^ok 2 - final comparison of nodes 1 2 3$fourth$/m);
+ends('a timeout ends a test', q{timed_out('late')}, 1, qr/^ok 2 - final comparison of nodes 1 2 3$fourth$/m);
 ok(unlink($timeouts), 'which may be retried, as the nodes are equal');
 
 my $set_cost = "SET allow_system_table_mods = on; UPDATE pg_proc SET procost = %d WHERE proname = 'f'";
@@ -40,7 +42,7 @@ ends('a recorded difference fails', '', 1, qr/mtm\.differences of node 3: plante
 $c->query(3, 'SELECT mtm.acknowledge_differences()');
 
 $c->stop(3);
-ends('a node may be down', '', 0, qr/only nodes 1 2 compared: node 3 is down/);
+ends('a node may be down', '', 0, qr/only nodes 1 2$fourth compared: node 3 is down/);
 
 $c->query(2, "SELECT heap_force_kill('t', ARRAY(SELECT ctid FROM t))");
 ends('a missing row fails, also with a node down', '', 1, qr/differs: public\.t \(id\)=\(7\)/);
