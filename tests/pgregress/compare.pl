@@ -45,7 +45,7 @@ for (split /^(?=reason: )/m, join '', grep { !/^(#|$)/ } lines($list))
 		{
 			push @{ $listed{$name}{$when} }, split /^(?=@)/m, $hunks;
 		}
-		elsif (/\Aunordered: (\S+) (.+)\n\z/) { push @unordered, { files => $1, line => $2 }; }
+		elsif (/\A(sometimes )?unordered: (\S+) (.+)\n\z/) { push @unordered, { sometimes => $1, files => $2, line => $3 }; }
 		elsif (/\Aany: (\S+) (.+)\n\z/) { push @any, { files => $1, line => $2 }; }
 		elsif (/\Atiming of file: (.+?): (.+)\n\z/) { push @kinds, { name => $1, line => $2 }; }
 		else { die "$list: could not parse:\n$_"; }
@@ -63,7 +63,8 @@ sub hunks
 	{
 		my $line = qr/(?:$entry->{line}).*\n/;
 		my @orders = map { join '', /^(?:DETAIL:  )?($line)/gm } @texts;
-		$entry->{occurred} ||= $orders[0] ne $orders[1];
+		# A random order can be that of the stock server, so it is enough that there are lines to sort.
+		$entry->{occurred} ||= $entry->{sometimes} ? $orders[1] =~ tr/\n// > 1 : $orders[0] ne $orders[1];
 		s{^(?:DETAIL:  )?+\K((?:$line)+)}{join '', sort split /^/, $1}gme for @texts;
 	}
 	spew("$files[$_].compared", $texts[$_]) for 0, 1;
