@@ -12,9 +12,10 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 major=$1
 cache=$("$here/../../scripts/cache-dir.sh" assert)
-# -O1 compiles much faster than -O2; -g1 is enough for a backtrace.
+# Optimized and linked like Debian's server, because the tests take far longer than the build.
+# -g1 is enough for a backtrace.
 options=(--enable-cassert --enable-tap-tests --with-openssl --with-gssapi --with-lz4 --with-icu --with-libxml --with-uuid=e2fs
-	--without-readline --with-system-tzdata=/usr/share/zoneinfo 'CFLAGS=-O1 -g1')
+	--without-readline --with-system-tzdata=/usr/share/zoneinfo 'CFLAGS=-O2 -g1' 'LDFLAGS=-Wl,-z,now')
 
 # PostgreSQL's makefiles do not work as a sub-make of another project.
 unset MAKEFLAGS MAKELEVEL MFLAGS COPT
