@@ -281,7 +281,12 @@ class Pgcopydb(Tool):
         wait_for("pgcopydb to reach its end position", self.has_exited)
         if self.process.returncode != 0:
             raise Failure(f"pgcopydb exited with code {self.process.returncode}")
-        self.call("pgcopydb", "stream", "catchup", self.source_option, self.target_option, "--resume", "--not-consistent")
+        options = self.source_option, self.target_option, "--resume", "--not-consistent"
+        # A stream that resumes in a new WAL segment leaves the last one untransformed, and catchup would wait for it forever.
+        for changes in (self.directory / "share/pgcopydb").glob("*.json"):
+            if not (statements := changes.with_suffix(".sql")).exists():
+                self.call("pgcopydb", "stream", "transform", *options, changes, statements)
+        self.call("pgcopydb", "stream", "catchup", *options)
 
 
 class PgcopydbOut(Pgcopydb):
