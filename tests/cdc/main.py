@@ -191,8 +191,9 @@ def main():
     for name in [name for name in os.environ if name.startswith("PG") and name not in ("PGBIN", "PG_CONFIG")]:
         del os.environ[name]
 
-    # The tools mostly wait, so the targets run side by side.
-    lanes = [multiprocessing.Process(target=test_target, args=(name, options), daemon=True) for name in set(options.targets)]
+    # The tools mostly wait, so the targets run side by side.  Only a forked process inherits the signal handlers.
+    context = multiprocessing.get_context("fork")
+    lanes = [context.Process(target=test_target, args=(name, options), daemon=True) for name in set(options.targets)]
     for lane in lanes:
         lane.start()
     for lane in lanes:
