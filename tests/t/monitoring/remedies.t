@@ -141,7 +141,7 @@ follow_remedy($c, 'unreachable', status => \@sandbox);
 $c->script(1, <<'SQL');
 CREATE FUNCTION held() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
 BEGIN
-	WHILE pg_stat_file('hold', true) IS NOT NULL LOOP PERFORM pg_sleep(0.05); END LOOP;
+	WHILE (pg_stat_file('hold', true)).size IS NOT NULL LOOP PERFORM pg_sleep(0.05); END LOOP;
 	RETURN NULL;
 END $$;
 CREATE TRIGGER held AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION held();
