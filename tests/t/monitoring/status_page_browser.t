@@ -1,6 +1,6 @@
 # The status page in a browser, while a node is killed and comes back.
 #
-# "make pictures" keeps the pictures in log/pictures, to be looked at.
+# The screenshots are kept in t/log/pictures.
 use strict;
 use warnings;
 
@@ -14,8 +14,8 @@ use MtmCluster;
 use MtmHttp;
 use MtmServer qw(pg_program run_as_server);
 
-my ($browser) = grep { -x } map { ("/usr/bin/$_") } qw(chromium chromium-browser google-chrome);
-plan skip_all => 'the page is not looked at: chromium is not installed' unless $browser;
+my ($browser) = grep { system("command -v $_ >/dev/null") == 0 } qw(chromium chromium-browser google-chrome);
+die "chromium is not in PATH; \"scripts/install-packages.sh browser\" installs it\n" unless $browser;
 
 my $c = MtmCluster->new(nodes => 3, http => 1, set => [ 'archive_mode=on', 'archive_command=true' ]);
 my $port = $c->http_port(1);
@@ -27,7 +27,8 @@ sub browse
 {
 	my ($what, $size) = @_;
 	$size //= '1280,1400';
-	my $options = '--headless --disable-gpu --disable-dev-shm-usage --hide-scrollbars --no-first-run';
+	my $options = '--headless --disable-gpu --disable-dev-shm-usage --hide-scrollbars --no-first-run'
+	  . ' --disable-quic --disable-background-networking --disable-component-update --disable-sync';
 	$options .= ' --no-sandbox' if $> == 0;
 	my $dom = qx(timeout 90 $browser $options --window-size=$size --user-data-dir=$profile $what 'http://127.0.0.1:$port/?minutes=1' 2>/dev/null);
 	remove_tree($profile);
