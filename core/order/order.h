@@ -103,7 +103,8 @@ struct order_ops
 	bool		(*save_vote) (void *arg, uint64_t term, uint8_t vote);
 	bool		(*log_truncate) (void *arg, uint64_t from);
 	bool		(*log_append) (void *arg, uint64_t first, const struct raft_entry *entries, unsigned n);
-	/* Read one entry; data stays valid until the next call into the log */
+	/* Read one entry.  Its data must stay valid until the next call of this function or
+	 * the next change of the log, whatever decided() and the other callbacks look up. */
 	bool		(*log_entry) (void *arg, uint64_t index, struct raft_entry *entry);
 	/* Queue a message; the driver copies what it needs before it returns */
 	void		(*send) (void *arg, const struct wire_msg *msg);

@@ -533,6 +533,35 @@ test_terms(void **state)
 	log_close(ls);
 }
 
+/* The consensus worker asks for terms and configurations while it holds an entry */
+static void
+test_entry_outlives_queries(void **state)
+{
+	struct log_store *ls = open_with(&small);
+
+	for (uint64_t i = 1; i <= 600; i++)
+		append(ls, i, 1 + i / 10, RAFT_ENTRY_DATA, len_of(i));
+	assert_ok(ls, log_sync(ls));
+	log_close(ls);
+
+	ls = open_with(&small);
+	for (uint64_t i = 1; i <= 600; i++)
+	{
+		const uint64_t other = 1 + (i + 300) % 600;
+		struct raft_entry entry;
+		const void *config;
+		uint32_t	len;
+		uint64_t	config_index;
+
+		assert_ok(ls, log_read(ls, i, &entry));
+		assert_int_equal(log_term(ls, i), 1 + i / 10);
+		assert_int_equal(log_term(ls, other), 1 + other / 10);
+		assert_true(log_config_at(ls, other, &config, &len, &config_index));
+		check_entry(&entry, i, 1 + i / 10, len_of(i));
+	}
+	log_close(ls);
+}
+
 static void
 test_vote(void **state)
 {
@@ -675,6 +704,7 @@ main(int argc, char **argv)
 		cmocka_unit_test_setup_teardown(test_config, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_raft_ops, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_terms, setup, teardown),
+		cmocka_unit_test_setup_teardown(test_entry_outlives_queries, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_vote, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_refusals, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_whole_blocks, setup, teardown),

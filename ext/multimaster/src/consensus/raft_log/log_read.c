@@ -7,6 +7,9 @@
  * window; the first access to a part of a segment checks it from the last
  * checked record on, later ones start from the sparse offsets.
  *
+ * log_term() and log_config_at() can refill the window too.  Callers of
+ * log_read() use them while they hold the entry, so it returns a copy.
+ *
  *-------------------------------------------------------------------------
  */
 #include "log_store_private.h"
@@ -342,12 +345,27 @@ log_read_many(struct log_store *ls, uint64_t index, uint64_t upto, uint32_t max_
 	return status;
 }
 
+static enum log_status
+copy_from_window(struct log_store *ls, struct raft_entry *entry)
+{
+	if (ls->entry_copy == NULL && (ls->entry_copy = malloc(LOG_MAX_PAYLOAD)) == NULL)
+		return log_no_memory(ls);
+	entry->data = memcpy(ls->entry_copy, entry->data, entry->len);
+	return LOG_OK;
+}
+
 enum log_status
 log_read(struct log_store *ls, uint64_t index, struct raft_entry *entry)
 {
+	enum log_status status;
 	unsigned	n;
 
-	return log_read_many(ls, index, index, 0, entry, 1, &n);
+	log_lock(ls);
+	status = log_read_many_locked(ls, index, index, 0, entry, 1, &n);
+	if (status == LOG_OK && !log_tail_has(&ls->tail, index))
+		status = copy_from_window(ls, entry);
+	log_unlock(ls);
+	return status;
 }
 
 uint64_t

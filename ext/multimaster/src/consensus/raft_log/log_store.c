@@ -527,6 +527,7 @@ log_close(struct log_store *ls)
 	free(ls->doomed);
 	free(ls->configs);
 	free(ls->window);
+	free(ls->entry_copy);
 	free(ls->dir);
 	free(ls);
 }

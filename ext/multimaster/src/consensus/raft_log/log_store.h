@@ -120,7 +120,8 @@ extern uint64_t log_epoch(struct log_store *ls);
 /* Entries at and above from are gone at once; durably so after log_sync(), and
  * until then a crash may bring them back. */
 extern enum log_status log_truncate(struct log_store *ls, uint64_t from);
-/* entry->data is valid until the next call on this store */
+/* entry->data is valid until the next log_read(), or a call that changes the log or
+ * ends a sync.  Queries such as log_term() and log_config_at() leave it intact. */
 extern enum log_status log_read(struct log_store *ls, uint64_t index, struct raft_entry *entry);
 /* Read consecutive entries into the caller's array until the payload budget is
  * used up (at least one; may be fewer than would fit); all data pointers stay

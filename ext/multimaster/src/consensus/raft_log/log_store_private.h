@@ -187,6 +187,7 @@ struct log_store
 	uint64_t	cursor_gen;		/* where the last read ended */
 	uint64_t	cursor_index;
 	uint32_t	cursor_off;
+	void	   *entry_copy;		/* of log_read(); NULL or LOG_MAX_PAYLOAD bytes */
 
 	uint64_t	spares[LOG_SPARES + 1];
 	unsigned	n_spares;
