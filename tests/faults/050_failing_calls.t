@@ -160,7 +160,8 @@ sub transaction
 	$s->query($_) for "SET mtm_faults.kind = '$what'", "SET mtm_faults.lasts = $lasts", "SET mtm_faults.at = $at", @before;
 	eval {
 		$error = answer($s, "/* faults */ $last");
-		if ($what eq 'terminate' && $at > 0)
+		# Only a failed wait for a read lease closes the connection without a message; see 051_failing_output_wait.t.
+		if ($at > 0 && ($what eq 'terminate' || $what eq 'wait' && $error =~ /^lost/))
 		{
 			dropped();
 			$s = opened();

@@ -93,10 +93,28 @@ reveal(uint64 index)
 
 /* ---- the output ---- */
 
+/*
+ * An error in the wait ends the session without any output.  The buffer may already report success and
+ * ask for the next query, so the client would not learn that the error has aborted its transaction.
+ */
+static bool
+wait_until_stable(void)
+{
+	const bool	exited_on_error = ExitOnAnyError;
+	bool		stable;
+
+	Assert(!has_failed);
+	ExitOnAnyError = has_failed = true;
+	stable = mtm_wait_stable(revealed);
+	ExitOnAnyError = exited_on_error;
+	has_failed = false;
+	return stable;
+}
+
 static bool
 may_send(void)
 {
-	if (revealed != 0 && !has_failed && !mtm_wait_stable(revealed) && (reveals_outcome || !mtm_reads_are_stale()))
+	if (revealed != 0 && !has_failed && !wait_until_stable() && (reveals_outcome || !mtm_reads_are_stale()))
 	{
 		has_failed = true;
 		ClientConnectionLost = true;
