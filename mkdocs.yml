@@ -98,6 +98,7 @@ nav:
       - reference/performance.md
       - reference/glossary.md
   - Release notes:
+      - releases/2.0.md
       - releases/1.9.md
       - releases/1.8.md
       - releases/1.7.md

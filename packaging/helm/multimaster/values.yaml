@@ -6,7 +6,7 @@ replicaCount: 3
 # Built from packaging/container/Containerfile.  The proxies and the hook run from the same image.
 image:
   repository: multimaster
-  # Defaults to the chart's appVersion and postgresqlVersion, such as 1.9.0-pg18
+  # Defaults to the chart's appVersion and postgresqlVersion, such as 2.0.0-pg18
   tag: ""
   # Takes precedence over the tag
   digest: ""
