@@ -45,7 +45,7 @@ lock_space_is_leased(uint64_t space)
 /* In a local wait, this names an owner of another node */
 #define LOCK_OWNER_BITS	16
 #define LOCK_OWNER_ON(node, owner)	((uint32_t) (node) << LOCK_OWNER_BITS | (owner))
-/* Marks a junction (lock_queue.c) whose number needs more bits than an owner has.  Leaders of release 1.6 ignore it. */
+/* Marks a junction (lock_queue.c) whose number needs more bits than an owner has */
 #define LOCK_OWNER_WIDE	UINT32_C(0x80000000)
 
 /* A stream's number has its node's epoch above these bits */
