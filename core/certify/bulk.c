@@ -22,7 +22,7 @@ later(uint64_t a, uint64_t b)
 static bool
 can_be_narrowed(unsigned access)
 {
-	const unsigned obstacles = BULK_UNLOCKED | BULK_WHOLE | ((access & BULK_MIXED) ? BULK_REFERS : 0);
+	const unsigned obstacles = BULK_UNLOCKED | BULK_WHOLE;
 
 	return (access & (BULK_ADDS | BULK_CHANGES | BULK_REFERS)) != 0 && (access & obstacles) == 0;
 }
@@ -40,7 +40,7 @@ narrowed_keys(const struct cert_key *table, unsigned access, uint64_t now, struc
 		out[n++] = derived(table, BULK_CHANGED, CERT_UPDATE, now);
 		out[n++] = derived(table, BULK_LOCKED, CERT_UPDATE, now);
 	}
-	if ((access & BULK_CHANGES) && (access & (BULK_REMOVES | BULK_MIXED)))
+	if ((access & BULK_CHANGES) && (access & BULK_REMOVES))
 		out[n++] = derived(table, BULK_EXISTING, CERT_UPDATE, now);
 	if (access & BULK_REFERS)
 	{
@@ -61,8 +61,6 @@ keys_beside_rows(const struct cert_key *table, unsigned access, uint64_t seen, s
 		out[n++] = derived(table, (access & BULK_WRITES) ? BULK_CHANGED : BULK_LOCKED, CERT_KEY_SHARE, seen);
 	if (access & BULK_REFERS)
 		out[n++] = derived(table, BULK_EXISTING, CERT_SHARE, seen);
-	else if ((access & BULK_CHANGES) && (access & BULK_MIXED))
-		out[n++] = derived(table, BULK_EXISTING, CERT_KEY_SHARE, seen);
 	return n;
 }
 
@@ -77,7 +75,7 @@ bulk_access_keys(struct cert_key *table, struct bulk_use use, uint64_t now, stru
 
 	if (bulk && can_be_narrowed(use.access))
 		n = narrowed_keys(table, use.access, now, out);
-	else if (bulk && table->seen < use.whole && (use.access & (BULK_CHANGES | BULK_UNLOCKED | BULK_MIXED)) == BULK_CHANGES)
+	else if (bulk && table->seen < use.whole && (use.access & (BULK_CHANGES | BULK_UNLOCKED)) == BULK_CHANGES)
 	{
 		/* B2: a batch that ends with ANALYZE, say, need not lose against the inserts that it has let pass */
 		out[n++] = derived(table, 0, CERT_KEY_SHARE, table->seen);

@@ -20,10 +20,8 @@
  *	   from the time when it first locked a row in mode UPDATE.  All other conflicts up to its
  *	   proposal have met its locks.
  * B3. The table's key stays in the entry, followed by a marker that makes it count as KEY SHARE.
- *	   Whoever ignores the marker errs on the safe side, as an earlier release does.  Code that
+ *	   Whoever ignores the marker errs on the safe side.  Code that
  *	   derives the order of application from keys must ignore it.
- * B4. Release 1.6 has none of CHANGED, LOCKED and REMOVED, and uses EXISTING for all changes.  While a node may
- *	   run it, transactions carry its keys as well, and bulk locks FOR KEY SHARE are not narrowed.
  * B5. A table lock that blocks writes but not row locks has the table's key in mode NO KEY UPDATE, and
  *	   ADDED and CHANGED in mode UPDATE.  So whoever holds ROW EXCLUSIVE must have one of these two.
  *
@@ -50,8 +48,7 @@ enum bulk_access
 	BULK_UNLOCKED = 8,			/* some of that is not protected by locks */
 	BULK_WHOLE = 16,			/* the table's key must not be narrowed */
 	BULK_REMOVES = 32,			/* some of the changes are in mode UPDATE, as a DELETE is */
-	BULK_MIXED = 64,			/* B4 */
-	BULK_WRITES = 128			/* some of the changes are more than locks */
+	BULK_WRITES = 64			/* some of the changes are more than locks */
 };
 
 /* How a transaction has used a table */

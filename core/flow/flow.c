@@ -80,8 +80,8 @@ static void
 measure(struct flow *f, uint8_t id, const struct flow_report *r)
 {
 	struct flow_member *m = &f->member[id];
-	const uint64_t index = r->measures ? r->apply_index : r->applied;
-	const uint64_t us = r->measures ? r->apply_us : m->behind_us;
+	const uint64_t index = r->apply_index;
+	const uint64_t us = r->apply_us;
 
 	if (index <= m->sample_index || index > f->backlog.end.index)
 		return;
@@ -128,8 +128,6 @@ estimate(struct flow *f, const struct flow_input *in, uint8_t id, uint64_t now_m
 			.known = true,.epoch = r->epoch,.progress_ms = now_ms,.sample_index = position,
 			.sample_us = r->apply_us,.cost_ms = initial_cost(f, id)
 		};
-	if (m->behind)
-		m->behind_us += (now_ms - f->decided_ms) * 1000;
 	if (position > m->position || position >= due)
 		m->progress_ms = now_ms;
 	m->position = MAX(m->position, position);

@@ -39,7 +39,6 @@ struct flow_report
 	bool		present;		/* reachable and taking part; else the rest is unused */
 	bool		online;
 	bool		referee;
-	bool		measures;		/* apply_index and apply_us are valid */
 	uint32_t	epoch;
 	uint32_t	delay_ms;		/* a report may normally be this old */
 	uint64_t	log_last;
@@ -74,7 +73,6 @@ struct flow_member
 	uint64_t	sample_log_last;
 	double		sample_ms;		/* working time that it covered */
 	unsigned	samples_behind; /* in a row that did not reach the previous log_last */
-	uint64_t	behind_us;		/* replaces apply_us if the member does not measure */
 
 	/* a short and a long average of the measurements */
 	double		recent_cost_ms;

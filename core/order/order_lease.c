@@ -412,7 +412,7 @@ send_lease(struct order *o, uint8_t to, uint32_t lease_ms)
 {
 	struct wire_msg m;
 
-	if (to == o->opt.raft.id || !o->peer[to].up || !wire_knows(o->peer[to].speaks, WIRE_LEASE))
+	if (to == o->opt.raft.id || !o->peer[to].up)
 		return;
 	order_msg_init(o, &m, WIRE_LEASE, to);
 	m.u.lease = (struct wire_lease) {o->raft.term, o->leases.sent_known, o->leases.sent_stable, lease_ms};

@@ -12,9 +12,9 @@
 #include "order_internal.h"
 
 static bool
-can_reach(const struct order *o, uint8_t id, uint8_t type)
+can_reach(const struct order *o, uint8_t id)
 {
-	return !o->stopped && id != 0 && (id == o->opt.raft.id || (o->peer[id].up && wire_knows(o->peer[id].speaks, type)));
+	return !o->stopped && id != 0 && (id == o->opt.raft.id || o->peer[id].up);
 }
 
 static void
@@ -22,7 +22,7 @@ send_locks(struct order *o, uint8_t type, uint8_t to, const struct wire_locks *l
 {
 	struct wire_msg m;
 
-	if (!can_reach(o, to, type))
+	if (!can_reach(o, to))
 		return;
 	order_msg_init(o, &m, type, to);
 	memcpy(&m.u.locks, locks, offsetof(struct wire_locks, record) + locks->n * sizeof(*locks->record));
@@ -121,7 +121,7 @@ order_goodbye(struct order *o)
 	{
 		struct wire_msg m;
 
-		if (id == o->opt.raft.id || !can_reach(o, id, WIRE_GOODBYE))
+		if (id == o->opt.raft.id || !can_reach(o, id))
 			continue;
 		order_msg_init(o, &m, WIRE_GOODBYE, id);
 		m.u.hello = (struct wire_hello) {o->opt.epoch, o->opt.server_version, o->opt.product_version};
@@ -274,7 +274,7 @@ locks_receive(struct order *o, const struct wire_msg *m)
 uint64_t
 order_lock_term(const struct order *o)
 {
-	return can_reach(o, order_leader_id(o), WIRE_LOCKS) ? o->raft.term : 0;
+	return can_reach(o, order_leader_id(o)) ? o->raft.term : 0;
 }
 
 void
@@ -309,7 +309,7 @@ ask_for_fence(struct order *o, uint8_t type, struct wire_fence f, const uint64_t
 		f.key[i] = keys[i];
 	order_msg_init(o, &m, type, leader);
 	m.u.fence = f;
-	if (!can_reach(o, leader, type))
+	if (!can_reach(o, leader))
 		take_fence(o, NULL, &m);
 	else if (leader == o->opt.raft.id)
 		locks_receive(o, &m);

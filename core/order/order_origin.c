@@ -275,7 +275,6 @@ order_submit(struct order *o, uint64_t ticket, const void *entry, size_t len, ui
 		o->now_ms = now_ms;
 	if (o->stopped)
 		return;
-	/* A leader of a release before 1.6 does not check the size, and would stop. */
 	if (len > WIRE_MAX_LOGGED || !wire_entry_decode(&e, entry, len))
 	{
 		struct wire_reject reject = {.reason = WIRE_REJECT_MALFORMED};

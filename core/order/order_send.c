@@ -25,9 +25,9 @@
  *	   does everybody while a client of one waits for all nodes.
  * S7. One of S3's rest that says that nobody uses it gets it every ORDER_UNUSED_MS only,
  *	   while the commit index moves without it.  It says so in each answer, and repeats the
- *	   last one when it is used again.  Releases before 1.5.3 neither say nor heed it.
+ *	   last one when it is used again.
  * S8. Where that member's disk is all that a majority lacks for its client's entry, it is
- *	   told so, in the place of S5's news, if it speaks version 3.  Of three voters that is
+ *	   told so, in the place of S5's news.  Of three voters that is
  *	   when the leader's own sync ends: the commit takes one round trip.  A node with a read
  *	   lease is told so for every entry, because all commits wait until it knows of them.
  *
@@ -373,8 +373,7 @@ send_commit_if(struct order *o, uint8_t id)
 	const uint64_t awaited = awaited_by(o, id);
 	struct wire_msg m;
 
-	if (awaited == 0 || !wire_knows(o->peer[id].speaks, RAFT_MSG_COMMIT_IF) ||
-		!raft_commit_if(&o->raft, id, awaited, &m.u.raft))
+	if (awaited == 0 || !raft_commit_if(&o->raft, id, awaited, &m.u.raft))
 		return;
 	order_msg_init(o, &m, RAFT_MSG_COMMIT_IF, id);
 	o->ops.send(o->arg, &m);

@@ -29,7 +29,7 @@
 #include "raft_internal.h"
 
 #define TAG_BITS	32
-/* Half of the range stays free, because releases before 1.6 add 1 to a term */
+/* Half of the range stays free, so that adding 1 to a term never changes its number */
 #define TAG_VALUES	(UINT64_C(1) << (TAG_BITS - 1))
 /* H4: election timeouts in which a working majority elects again */
 #define YIELD_TIMEOUTS	6

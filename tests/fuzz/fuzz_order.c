@@ -446,7 +446,6 @@ receive(struct member *m, uint8_t type)
 	uint8_t    *copy;
 
 	memset(&msg, 0, sizeof(msg));
-	msg.version = WIRE_VERSION;
 	msg.type = type;
 	msg.from = take_peer(m);
 	msg.to = ME;
@@ -473,6 +472,7 @@ receive(struct member *m, uint8_t type)
 			msg.u.read.index = type == WIRE_READ_REPLY ? take_near(m, m->last) : 0;
 			break;
 		case WIRE_STATUS:
+			msg.u.status.product_version = MTM_PRODUCT_VERSION;
 			msg.u.status.state = take(m) % 8;
 			msg.u.status.epoch = (uint32_t) take_near(m, EPOCH);
 			msg.u.status.applied = take_near(m, m->decided);
@@ -698,7 +698,14 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (m.order == NULL)
 		exit(2);
 	for (uint8_t id = 2; id <= 4; id++)
+	{
+		const struct wire_msg hello = {
+			.type = WIRE_HELLO,.from = id,.to = ME,.cluster = CLUSTER,.u.hello.product_version = MTM_PRODUCT_VERSION
+		};
+
 		order_peer_up(m.order, id, m.now_ms);
+		order_receive(m.order, &hello, m.now_ms);
+	}
 	for (int n = 0; n < MAX_STEPS && m.script < m.end; n++)
 		step(&m);
 	order_free(m.order);

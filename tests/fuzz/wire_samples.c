@@ -138,8 +138,6 @@ sample_raft(uint64_t *rng, struct msg_sample *s)
 		case RAFT_MSG_PREVOTE_REPLY:
 		case RAFT_MSG_VOTE_REPLY:
 			r->granted = sample_below(rng, 2) == 1;
-			if (s->msg.version < 6)
-				break;
 			r->commit = some63(rng);
 			r->commit_term = some63(rng);
 			break;
@@ -168,7 +166,6 @@ sample_raft(uint64_t *rng, struct msg_sample *s)
 			r->first_index = some63(rng);
 			break;
 		case RAFT_MSG_COMMIT_IF:
-			s->msg.version = 3; /* the first that has them */
 			r->commit = some63(rng);
 			break;
 	}
@@ -260,7 +257,6 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 	struct wire_msg *m = &s->msg;
 
 	memset(m, 0, sizeof(*m));
-	m->version = (uint8_t) (1 + sample_below(rng, WIRE_VERSION));
 	m->type = type;
 	m->from = some_id(rng);
 	m->to = some_id(rng);
@@ -287,7 +283,6 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 			sample_status(rng, &m->u.status);
 			break;
 		case WIRE_LEASE:
-			m->version = 7;
 			m->u.lease.term = some32(rng);
 			m->u.lease.known = some32(rng);
 			m->u.lease.stable = some32(rng);
@@ -295,15 +290,12 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 			break;
 		case WIRE_HELLO:
 		case WIRE_GOODBYE:
-			if (m->type == WIRE_GOODBYE)
-				m->version = 7;
 			m->u.hello.epoch = some32(rng);
 			m->u.hello.server_version = some32(rng);
 			m->u.hello.product_version = some32(rng);
 			break;
 		case WIRE_LOCKS:
 		case WIRE_LOCKS_REPLY:
-			m->version = 6;
 			m->u.locks.term = some64(rng);
 			m->u.locks.stream = some64(rng);
 			m->u.locks.seq = some64(rng);
@@ -321,9 +313,7 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 			break;
 		case WIRE_FENCE:
 		case WIRE_ROW_FENCE:
-			if (m->type == WIRE_ROW_FENCE)
-				m->version = (uint8_t) (4 + sample_below(rng, 2));	/* those that have them */
-			m->u.fence.mode = m->type == WIRE_ROW_FENCE && m->version >= WIRE_FENCE_MODES_SINCE ?
+			m->u.fence.mode = m->type == WIRE_ROW_FENCE ?
 				(uint8_t) sample_below(rng, CERT_UPDATE + 1) : CERT_NO_KEY_UPDATE;
 			m->u.fence.term = some64(rng);
 			m->u.fence.holder = some64(rng);
@@ -334,14 +324,12 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 				m->u.fence.key[i] = some64(rng);
 			break;
 		case WIRE_ADVISORY:
-			m->version = 9;
 			m->u.advisory = (struct wire_advisory) {sample_below(rng, 2), some64(rng), some32(rng), some32(rng), 0, {{0}}};
 			m->u.advisory.n = sample_below(rng, 20) == 0 ? WIRE_MAX_ADVISORY : (uint32_t) sample_below(rng, 5);
 			for (uint32_t i = 0; i < m->u.advisory.n; i++)
 				m->u.advisory.lock[i] = (struct wire_advisory_lock) {some64(rng), sample_below(rng, 2), sample_below(rng, 2), sample_below(rng, 2)};
 			break;
 		case WIRE_LOAN:
-			m->version = 7;
 			m->u.loan = (struct wire_loan) {.what = (uint8_t) (WIRE_LOAN_ASK + sample_below(rng, WIRE_LOAN_GIVEN))};
 			m->u.loan.at_end = sample_below(rng, 2);
 			m->u.loan.database = (uint32_t) some64(rng);
@@ -355,7 +343,6 @@ sample_msg(uint64_t *rng, uint8_t type, struct msg_sample *s)
 			memset(m->u.loan.name, 'n', sample_below(rng, WIRE_NAME_SIZE));
 			break;
 		case WIRE_TRIAL:
-			m->version = 2;		/* the first that has them */
 			memset(&m->u.trial, 0, sizeof(m->u.trial));
 			m->u.trial.what = (uint8_t) (WIRE_TRIAL_ASK + sample_below(rng, WIRE_TRIAL_ERROR));
 			m->u.trial.txid.origin = (uint8_t) sample_below(rng, RAFT_MAX_MEMBERS + 1);

@@ -618,8 +618,7 @@ start_worker(struct node *n, uint64_t applied)
 		.vote = n->disk.vote,
 		.certification_memory = CERT_MIN_MEMORY,
 		.propose_window_bytes = PROPOSE_WINDOW,
-		/* now and then one that knows no COMMIT_IF */
-		.product_version = sim_chance(&w->rng, 200) ? 10505 : MTM_PRODUCT_VERSION,
+		.product_version = MTM_PRODUCT_VERSION,
 		.data = !n->referee
 	};
 

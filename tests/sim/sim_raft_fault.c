@@ -53,7 +53,7 @@ fault_profile(struct world *w)
 	p->weight[FAULT_HEAL] = 2 * kinds;
 	if (sim_chance(rng, 300))
 		p->weight[FAULT_CHANGE] = 20;
-	/* Every third seed has members of releases before 1.6: all, or some */
+	/* Every third seed has terms without tags, as stored by releases before 1.6: on all members, or some */
 	p->tagging = w->seed % 3 != 0 || w->restores ? 1000 : w->seed % 9 == 0 ? 300 : 0;
 	if (w->restores)
 	{

@@ -34,49 +34,20 @@ enum shape
 	SHAPES
 };
 
-/* Only neighbors in this list can meet */
-enum release
-{
-	RELEASE_1_6,
-	UPGRADING,
-	UPGRADED,
-	RELEASES
-};
-
-/* The access keys of release 1.6 */
-static unsigned
-released_keys(const struct cert_key *table, unsigned access, uint64_t now, struct cert_key *out)
-{
-	const bool	bulk = table->mode == CERT_UPDATE;
-	unsigned	n = 0;
-
-	if (bulk && (access & (BULK_REFERS | BULK_WHOLE)))
-		return 0;
-	if (bulk)
-		out[n++] = (struct cert_key) {TABLE ^ BULK_MARKER, now, CERT_KEY_SHARE};
-	if (access & BULK_ADDS)
-		out[n++] = (struct cert_key) {TABLE ^ BULK_ADDED, now, table->mode};
-	if (access & (BULK_CHANGES | BULK_REFERS))
-		out[n++] = (struct cert_key) {TABLE ^ BULK_EXISTING, now, (access & BULK_REFERS) ? CERT_SHARE : table->mode};
-	if (bulk && (access & BULK_CHANGES) && table->seen < now)
-		out[n++] = (struct cert_key) {TABLE ^ BULK_EXISTING, table->seen, CERT_NO_KEY_UPDATE};
-	return n;
-}
-
 /* The rows were deleted at index 0, and the transaction is proposed at "now" */
 static unsigned
-make_keys(unsigned t, enum shape shape, enum release release, uint64_t now, struct cert_key *keys)
+make_keys(unsigned t, enum shape shape, uint64_t now, struct cert_key *keys)
 {
 	const struct bulk_use use = {
 		.access = (INSERTS(t) ? BULK_ADDS : 0) | (DELETES(t) ? BULK_CHANGES | BULK_REMOVES : 0) | (REFERS(t) ? BULK_REFERS : 0) |
 		(UPDATES(t) ? BULK_CHANGES : 0) | (DELETES(t) || UPDATES(t) ? BULK_WRITES : 0) |
-		(shape == BULK_WITH_ANALYZE ? BULK_WHOLE : 0) | (release == UPGRADING ? BULK_MIXED : 0),
+		(shape == BULK_WITH_ANALYZE ? BULK_WHOLE : 0),
 		.oldest = DELETES(t) ? 0 : now,.whole = now
 	};
 	unsigned	n;
 
 	keys[0] = (struct cert_key) {TABLE, use.oldest, shape == ROW_KEYS ? CERT_KEY_SHARE : CERT_UPDATE};
-	n = 1 + (release == RELEASE_1_6 ? released_keys(keys, use.access, now, keys + 1) : bulk_access_keys(keys, use, now, keys + 1));
+	n = 1 + bulk_access_keys(keys, use, now, keys + 1);
 	assert_true(n <= 1 + BULK_MAX_KEYS);
 	for (unsigned row = 0; shape == ROW_KEYS && row < ROWS; row++)
 	{
@@ -109,14 +80,6 @@ on_all_rows(unsigned t)
 	return t | (t & 0x55) << 1 | (t & 0xAA) >> 1;
 }
 
-/* An earlier release takes the marker for an ordinary key */
-static void
-hide_marker(struct cert_key *keys, unsigned n)
-{
-	if (n > 1 && keys[1].hash == (TABLE ^ BULK_MARKER))
-		keys[1].hash++;
-}
-
 /* Removes the lowest digit of a number in a mixed base */
 static unsigned
 next_digit(unsigned *number, unsigned base)
@@ -127,34 +90,24 @@ next_digit(unsigned *number, unsigned base)
 	return digit;
 }
 
-#define VARIANTS	(2 * 2 * SHAPES * SHAPES * RELEASES * RELEASES)
+#define VARIANTS	(2 * SHAPES * SHAPES)
 
 static void
 check_pair(unsigned first, unsigned second, unsigned variant)
 {
 	const bool	applied = next_digit(&variant, 2);
-	const bool	old_leader = next_digit(&variant, 2);
 	const enum shape shape_a = next_digit(&variant, SHAPES);
 	const enum shape shape_b = next_digit(&variant, SHAPES);
-	const enum release release_a = next_digit(&variant, RELEASES);
-	const enum release release_b = next_digit(&variant, RELEASES);
-	const bool	narrowed = !old_leader && shape_a != BULK_WITH_ANALYZE && (shape_b != BULK_WITH_ANALYZE || (applied && release_b == UPGRADED));
+	const bool	narrowed = shape_a != BULK_WITH_ANALYZE && (shape_b != BULK_WITH_ANALYZE || applied);
 	const struct cert_key ddl = {TABLE, 0, CERT_UPDATE};
 	struct cert_key a[MAX_KEYS];
 	struct cert_key b[MAX_KEYS];
-	const unsigned n_a = make_keys(first, shape_a, release_a, 0, a);
-	const unsigned n_b = make_keys(second, shape_b, release_b, applied, b);
+	const unsigned n_a = make_keys(first, shape_a, 0, a);
+	const unsigned n_b = make_keys(second, shape_b, applied, b);
 	struct cert *c;
 	enum cert_result result;
 
-	if (release_a != release_b && release_a != UPGRADING && release_b != UPGRADING)
-		return;
 	c = cert_create(0, 1);
-	if (old_leader)
-	{
-		hide_marker(a, n_a);
-		hide_marker(b, n_b);
-	}
 	assert_true(cert_add(c, 1, 1, a, n_a));
 	result = cert_check(c, 2, b, n_b).result;
 	if (must_conflict(first, second, applied))
@@ -163,7 +116,7 @@ check_pair(unsigned first, unsigned second, unsigned variant)
 					 (second == INSERTS(second) && first == DELETES(first) << 2)))
 		assert_int_equal(result, CERT_PASS);
 	/* a batch conflicts with a small transaction only if it would with all rows of the table */
-	if (narrowed && release_a == UPGRADED && release_b == UPGRADED && (shape_a == ROW_KEYS) != (shape_b == ROW_KEYS) &&
+	if (narrowed && (shape_a == ROW_KEYS) != (shape_b == ROW_KEYS) &&
 		!must_conflict(on_all_rows(first), second, applied))
 		assert_int_equal(result, CERT_PASS);
 
@@ -228,7 +181,7 @@ test_row_lock_against_batch(void **state)
 	struct cert_key locker[MAX_KEYS] = {{TABLE, 0, CERT_KEY_SHARE}};
 	struct cert_key batch[MAX_KEYS];
 	const unsigned n_locker = 1 + bulk_access_keys(locker, (struct bulk_use) {.access = BULK_CHANGES}, 0, locker + 1);
-	const unsigned n_batch = make_keys(64, BULK, UPGRADED, 0, batch);
+	const unsigned n_batch = make_keys(64, BULK, 0, batch);
 
 	assert_true(conflicts(batch, n_batch, locker, n_locker));
 	assert_true(conflicts(locker, n_locker, batch, n_batch));

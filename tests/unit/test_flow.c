@@ -28,7 +28,7 @@ static struct node
 	/* set by the test */
 	double		offered;		/* transactions per second */
 	double		speed;			/* of its applier; 1 is normal */
-	bool		down, referee, catching_up, old_release;
+	bool		down, referee, catching_up;
 	uint64_t	own_lag_ms;
 	double		catchup_speed;	/* seconds of the log per second; 0: it reports no lag */
 
@@ -171,11 +171,10 @@ run(unsigned seconds)
 
 			write_for_a_ms(id);
 			apply_for_a_ms(id);
-			if ((now + 7 * id) % (n->old_release ? 300 : 60) == 0)
+			if ((now + 7 * id) % 60 == 0)
 				n->report = (struct flow_report) {
 					.present = !n->down,.online = !n->catching_up,.referee = n->referee,.delay_ms = 200,
-					.log_last = last,.applied = n->applied,.measures = !n->old_release,
-					.apply_index = n->old_release ? 0 : n->applied,.apply_us = n->old_release ? 0 : n->apply_us
+					.log_last = last,.applied = n->applied,.apply_index = n->applied,.apply_us = n->apply_us
 				};
 			if (now % 20 == 0)
 				decide(id);
@@ -352,16 +351,6 @@ test_bytes(void **state)
 	assert_paced(100, 3);
 }
 
-static void
-test_old_release(void **state)
-{
-	begin(3, 70);
-	node[2].old_release = node[3].old_release = true;
-	assert_not_paced();
-	node[1].offered = 300;
-	assert_paced(100, 2);
-}
-
 static unsigned
 commits_at_lag(uint64_t lag_ms)
 {
@@ -478,7 +467,6 @@ main(void)
 		cmocka_unit_test(test_cost_changes),
 		cmocka_unit_test(test_mixed_transactions),
 		cmocka_unit_test(test_bytes),
-		cmocka_unit_test(test_old_release),
 		cmocka_unit_test(test_pause),
 		cmocka_unit_test(test_slowdown),
 		cmocka_unit_test(test_strictest_limit_wins),

@@ -21,7 +21,6 @@
 #include <string.h>
 
 #include "base/bytes.h"
-#include "base/version.h"
 #include "consensus/raft_log/log_format.h"
 #include "log_test.h"
 #include "../fuzz/wire_samples.h"
@@ -98,57 +97,31 @@ test_all_messages(void **state)
 		sample_msg(&rng, sample_msg_types[i % sample_n_msg_types], &sample);
 		assert_true(wire_msg_encode(&sample.msg, buf, sizeof(buf)) > 0);
 		for (unsigned n = 0; n < sizeof(messages) / sizeof(messages[0]); n++)
-			found |= messages[n].msg.type == buf[3] && messages[n].msg.version == buf[2];
+			found |= messages[n].msg.type == buf[3];
 		if (!found)
-			print_error("formats_messages.h lacks type %u of version %u\n", buf[3], buf[2]);
+			print_error("formats_messages.h lacks type %u\n", buf[3]);
 		assert_true(found);
 	}
 }
 
-/* What a member of each release can't read is not sent to it */
+/* Frames of other versions are refused, and told from damage */
 static void
 test_versions(void **state)
 {
-	static struct wire_msg m = {.type = WIRE_STATUS,.from = 1,.to = 2,.u.status.problem = "disk full"};
+	static struct wire_msg m = {.type = WIRE_STATUS,.from = 1,.to = 2};
 	static struct wire_msg back;
 	uint8_t		buf[1024];
-	size_t		len;
+	const size_t len = wire_msg_encode(&m, buf, sizeof(buf));
 
-	assert_int_equal(wire_version_of(0), 0);
-	assert_int_equal(wire_version_of(10000), 1);
-	assert_int_equal(wire_version_of(10003), 1);
-	assert_int_equal(wire_version_of(10100), 2);
-	assert_int_equal(wire_version_of(10505), 2);
-	assert_int_equal(wire_version_of(10506), 3);
-	assert_false(wire_knows(2, RAFT_MSG_COMMIT_IF));
-	assert_true(wire_knows(3, RAFT_MSG_COMMIT_IF));
-	assert_int_equal(wire_version_of(10507), 3);
-	assert_int_equal(wire_version_of(10508), 4);
-	assert_false(wire_knows(3, WIRE_ROW_FENCE));
-	assert_true(wire_knows(4, WIRE_ROW_FENCE));
-	assert_int_equal(wire_version_of(10509), 5);
-	assert_int_equal(wire_version_of(10515), 5);
-	assert_int_equal(wire_version_of(10600), 6);
-	assert_false(wire_knows(6, WIRE_LOAN));
-	assert_int_equal(wire_version_of(10700), 7);
-	assert_int_equal(wire_version_of(10800), 8);
-	assert_false(wire_knows(8, WIRE_ADVISORY));
-	assert_int_equal(wire_version_of(10900), 9);
-	/* a new version of messages comes with a new release, and a line in releases[] */
-	assert_int_equal(wire_version_of(MTM_PRODUCT_VERSION), WIRE_VERSION);
-	assert_int_equal(wire_version_of(990000), WIRE_VERSION);
+	assert_false(wire_frame_is_outdated(buf));
+	buf[2] = 8;
+	sample_mend_frame(buf, len);
+	assert_true(wire_frame_is_outdated(buf));
+	assert_false(wire_msg_decode(&back, NULL, 0, buf, len));
 
-	for (uint8_t version = 0; version <= WIRE_VERSION + 1; version++)
-	{
-		m.version = version;
-		len = wire_msg_encode(&m, buf, sizeof(buf));
-		assert_int_equal(wire_frame_version(buf), version < 2 ? 1 : version < 6 ? 2 : version < 8 ? 6 : version < 9 ? 8 : 9);
-		assert_true(wire_msg_decode(&back, NULL, 0, buf, len));
-		assert_string_equal(back.u.status.problem, version < 2 ? "" : "disk full");
-	}
-
-	/* a later version is told from damage */
 	buf[2] = WIRE_VERSION + 1;
+	sample_mend_frame(buf, len);
+	assert_false(wire_frame_is_outdated(buf));
 	assert_int_equal(wire_frame_length(buf, len), len);
 	assert_int_equal(wire_frame_version(buf), WIRE_VERSION + 1);
 	assert_false(wire_msg_decode(&back, NULL, 0, buf, len));

@@ -39,7 +39,7 @@ test_origin_checks_size(void **state)
 		struct cluster *c = cluster_start();
 		struct member *m = &c->member[id];
 
-		/* The verdict comes before anything is sent: the leader may be of an older release. */
+		/* The verdict comes before anything is sent. */
 		encode_sized(m, 1, WIRE_MAX_LOGGED + 1);
 		order_submit(m->order, 1, entry, WIRE_MAX_LOGGED + 1, c->now_ms);
 		assert_non_null(verdict_of(m, 1));
@@ -55,7 +55,7 @@ test_origin_checks_size(void **state)
 	}
 }
 
-/* An origin of an older release does not check */
+/* The leader does not rely on the check of the origin */
 static void
 test_leader_checks_size(void **state)
 {

@@ -348,7 +348,7 @@ state_sent(const struct cluster *c, uint8_t from, uint8_t to)
 	return 0;
 }
 
-/* What a member of release 1.0 is sent is a state that it knows */
+/* STATUS has no state of its own for it */
 static void
 test_status_of_stuck_member(void **state)
 {
@@ -375,6 +375,43 @@ test_status_of_stuck_member(void **state)
 	while (deliver_one(c, 2, 1))
 		;
 	assert_int_equal(order_peer(c->member[1].order, 2)->status.state, ORDER_NODE_CATCHUP);
+	cluster_free(c);
+}
+
+static void
+restart_with_release(struct cluster *c, uint8_t id, uint32_t release)
+{
+	const uint64_t applied = order_decided_index(c->member[id].order);
+
+	isolate(c, id);
+	stop_member(c, id);
+	c->member[id].release = release;
+	start_member(c, id, applied);
+	heal(c);
+}
+
+/* It gets no entry and no vote, and none of its proposals is taken, until it is upgraded */
+static void
+test_old_release_is_refused(void **state)
+{
+	struct cluster *c = cluster_start();
+	uint64_t	last;
+
+	pass(c, 100);
+	last = c->member[3].last;
+	restart_with_release(c, 3, MTM_MINIMUM_RELEASE - 100);
+	submit_key(&c->member[1], 1, 1);
+	submit_key(&c->member[3], 1, 2);
+	pass(c, 10000);
+	assert_int_equal(decided_at(&c->member[1], c->member[1].last)->what, ORDER_LOCAL);
+	assert_int_equal(c->member[3].last, last);
+	assert_int_equal(order_raft(c->member[3].order)->leader, 0);
+	assert_int_equal(order_peer(c->member[1].order, 3)->status.product_version, MTM_MINIMUM_RELEASE - 100);
+
+	restart_with_release(c, 3, MTM_MINIMUM_RELEASE);
+	pass(c, 1000);
+	assert_in_log_once(c, &c->member[1], 1);
+	assert_int_equal(c->member[3].last, c->member[1].last);
 	cluster_free(c);
 }
 
@@ -501,6 +538,7 @@ main(void)
 		cmocka_unit_test(test_status_and_retention),
 		cmocka_unit_test(test_status_of_stuck_member),
 		cmocka_unit_test(test_state_ends_with_a_life),
+		cmocka_unit_test(test_old_release_is_refused),
 		cmocka_unit_test(test_table_forgets_what_nobody_needs),
 		cmocka_unit_test(test_one_member_alone),
 		cmocka_unit_test(test_membership_change),

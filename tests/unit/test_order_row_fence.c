@@ -375,56 +375,6 @@ test_let_through(void **state)
 	cluster_free(c);
 }
 
-static struct cluster *
-with_third_of_release(uint32_t release)
-{
-	struct cluster *c = cluster_start();
-	uint64_t	applied = order_decided_index(c->member[3].order);
-
-	isolate(c, 3);
-	stop_member(c, 3);
-	c->member[3].release = release;
-	start_member(c, 3, applied);
-	heal(c);
-	pass(c, 200);
-	return c;
-}
-
-static void
-test_release_without_modes(void **state)
-{
-	struct cluster *c = with_third_of_release(10508);
-
-	ask_in(c, 2, 5, CERT_UPDATE, ROW);
-	commit_key(c, 3, 1, ROW, CERT_KEY_SHARE);
-	assert_committed(c, &c->member[3], 1);
-	commit_key(c, 3, 2, ROW, CERT_SHARE);
-	assert_told_to_wait(c, 3, 2);
-
-	make_leader(c, 3);
-	ask_in(c, 1, 5, CERT_SHARE, ROW);
-	ask_in(c, 2, 5, CERT_SHARE, ROW);
-	assert_is(c, 1, 5, "granted");
-	assert_is(c, 2, 5, "in line");
-	cluster_free(c);
-}
-
-static void
-test_earlier_release(void **state)
-{
-	struct cluster *c = with_third_of_release(10507);
-
-	ask(c, 2, 5, ROW);
-	assert_is(c, 2, 5, "granted");
-	update(c, 3, 1, ROW);
-	assert_committed(c, &c->member[3], 1);
-
-	make_leader(c, 3);
-	ask(c, 2, 5, ROW);
-	assert_is(c, 2, 5, "refused");
-	cluster_free(c);
-}
-
 static void
 test_room(void **state)
 {
@@ -610,8 +560,6 @@ main(void)
 		cmocka_unit_test(test_link_and_term),
 		cmocka_unit_test(test_deadlocks),
 		cmocka_unit_test(test_let_through),
-		cmocka_unit_test(test_earlier_release),
-		cmocka_unit_test(test_release_without_modes),
 		cmocka_unit_test(test_room),
 		cmocka_unit_test(test_modes),
 		cmocka_unit_test(test_nobody_starves),

@@ -335,24 +335,6 @@ test_a_strong_read_has_what_a_follower_has_committed(void **state)
 	cluster_free(c);
 }
 
-/* S5, not S8 */
-static void
-test_an_earlier_release_waits_for_the_commit_index(void **state)
-{
-	struct cluster *c = cluster_start();
-	uint64_t	index;
-
-	c->member[3].release = 10505;
-	restart(c, 3, order_decided_index(c->member[3].order));
-	index = submit_unanswered(c);
-	assert_int_equal(c->member[3].last, index);
-	assert_null(decided_at(&c->member[3], index));
-	heal(c);
-	settle(c);
-	assert_int_equal(decided_at(&c->member[3], index)->what, ORDER_LOCAL);
-	cluster_free(c);
-}
-
 /* S6: a client of the leader waits for all nodes */
 static void
 test_sends_at_once_when_all_are_waited_for(void **state)
@@ -462,7 +444,6 @@ main(void)
 		cmocka_unit_test(test_one_disk_commits_nothing),
 		cmocka_unit_test(test_a_commit_that_only_its_origin_knows_stays),
 		cmocka_unit_test(test_a_strong_read_has_what_a_follower_has_committed),
-		cmocka_unit_test(test_an_earlier_release_waits_for_the_commit_index),
 		cmocka_unit_test(test_sends_at_once_when_all_are_waited_for),
 		cmocka_unit_test(test_sends_seldom_to_who_is_unused),
 		cmocka_unit_test(test_sends_at_once_to_who_is_used_again),

@@ -446,24 +446,23 @@ assert_same_msg(const struct wire_msg *a, const struct wire_msg *b)
 			assert_true(s->needed_seen == t->needed_seen && s->log_bytes == t->log_bytes);
 			assert_true(s->server_version == t->server_version);
 			assert_true(s->product_version == t->product_version);
-			assert_string_equal(b->version < 2 ? "" : s->problem, t->problem);
+			assert_string_equal(s->problem, t->problem);
 			assert_true(s->apply_lag_us == t->apply_lag_us);
 			assert_true(s->writer == t->writer && s->early == t->early);
 			assert_true(s->figures.commits == t->figures.commits);
 			assert_true(s->figures.conflicts == t->figures.conflicts);
 			assert_true(s->figures.commit_us == t->figures.commit_us);
 			assert_true(s->figures.max_prepared == t->figures.max_prepared);
-			assert_true(t->figures.apply_index == (b->version >= WIRE_FLOW_SINCE ? s->figures.apply_index : 0));
-			assert_true(t->figures.apply_us == (b->version >= WIRE_FLOW_SINCE ? s->figures.apply_us : 0));
-			assert_true(t->figures.max_log_mb == (b->version >= WIRE_FLOW_SINCE ? s->figures.max_log_mb : 0));
-			assert_true(t->figures.table_lockers == (b->version >= WIRE_FLOW_SINCE ? s->figures.table_lockers : 0));
-			assert_true(t->figures.links == (b->version >= WIRE_LINKS_SINCE ? s->figures.links : 0));
-			assert_true(t->figures.duplicates == (b->version >= WIRE_DUPLICATES_SINCE ? s->figures.duplicates : 0));
-			assert_true(t->figures.has_damaged_pages == (b->version >= WIRE_DUPLICATES_SINCE && s->figures.has_damaged_pages));
-			assert_true(t->figures.cause == (b->version >= WIRE_DUPLICATES_SINCE ? s->figures.cause : 0));
-			assert_true(t->figures.throttled_by == (b->version >= WIRE_FLOW_SINCE ? s->figures.throttled_by : 0));
-			if (b->version >= WIRE_FLOW_SINCE)
-				assert_memory_equal(&t->figures.divergence, &s->figures.divergence, sizeof(s->figures.divergence));
+			assert_true(t->figures.apply_index == s->figures.apply_index);
+			assert_true(t->figures.apply_us == s->figures.apply_us);
+			assert_true(t->figures.max_log_mb == s->figures.max_log_mb);
+			assert_true(t->figures.table_lockers == s->figures.table_lockers);
+			assert_true(t->figures.links == s->figures.links);
+			assert_true(t->figures.duplicates == s->figures.duplicates);
+			assert_true(t->figures.has_damaged_pages == s->figures.has_damaged_pages);
+			assert_true(t->figures.cause == s->figures.cause);
+			assert_true(t->figures.throttled_by == s->figures.throttled_by);
+			assert_memory_equal(&t->figures.divergence, &s->figures.divergence, sizeof(s->figures.divergence));
 			break;
 		case WIRE_LEASE:
 			assert_true(a->u.lease.term == b->u.lease.term && a->u.lease.known == b->u.lease.known);
@@ -713,7 +712,6 @@ test_msg_bad_fields(void **state)
 	REFUSED_WITH(24 + 24 + 8, WIRE_REJECT_RESERVED + 1);
 
 	memset(&m, 0, sizeof(m));
-	m.version = 5;
 	m.type = WIRE_ROW_FENCE;
 	len = encode_msg(&m, buf, sizeof(buf));
 	REFUSED_WITH(24 + 32, CERT_UPDATE + 1);
@@ -722,7 +720,6 @@ test_msg_bad_fields(void **state)
 	assert_int_equal(wire_msg_encode(&m, buf, sizeof(buf)), 0);
 
 	memset(&m, 0, sizeof(m));
-	m.version = 2;
 	m.type = WIRE_TRIAL;
 	m.u.trial.what = WIRE_TRIAL_ERROR;
 	strcpy(m.u.trial.message, "no");
@@ -733,9 +730,6 @@ test_msg_bad_fields(void **state)
 	REFUSED_WITH(24 + 30, 3);
 	REFUSED_WITH(24 + 31, 0x02);	/* longer than it may be */
 	REFUSED_WITH(24 + 34, 0);	/* it ends too early */
-	m.version = 1;				/* release 1.0 does not know them */
-	assert_int_equal(wire_msg_encode(&m, buf, sizeof(buf)), 0);
-	m.version = 2;
 	memset(m.u.trial.message, 'x', sizeof(m.u.trial.message));
 	assert_int_equal(wire_msg_encode(&m, buf, sizeof(buf)), 0);
 

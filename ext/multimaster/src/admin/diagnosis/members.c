@@ -668,7 +668,11 @@ mtm_diagnose_members(Findings *f)
 			diagnose_applied_rows(f, m);
 		if (id != f->my_id && my_state == ORDER_NODE_DISABLED)
 			continue;
-		if (id != f->my_id && m->lost)
+		if (mtm_release_is_refused(m->product_version))
+			mtm_problem(f, "old_release", MTM_OUTAGE, id, "%s is refused because it runs release %s of multimaster.%s",
+						m->referee ? "The referee" : psprintf("Node %d", id), mtm_release_text(m->product_version),
+						retention(f, m))->remedy = MTM_OLD_MEMBER_HINT;
+		else if (id != f->my_id && m->lost)
 			mtm_problem(f, "rebuild_needed", MTM_OUTAGE, id,
 						"Node %d was down for too long: the other nodes no longer have the Raft log it needs to catch up.", id)->remedy =
 				replace_remedy(f, m);

@@ -43,6 +43,7 @@
 #include "admin/setup_check/match.h"
 #include "base/node/node.h"
 #include "base/peer/peer.h"
+#include "capture/writeset/capture.h"
 #include "commands/subscription/subscription.h"
 #include "member_change.h"
 
@@ -302,8 +303,7 @@ check_profile(const Newcomer *a, MtmRemote *conn, const char *who)
 {
 	MtmProfile	newcomer = mtm_profile_read(a->conn, NEWCOMER);
 	MtmProfile	member = mtm_profile_read(conn, who);
-	bool		can_rebuild = is_true(a, "pg_catalog.to_regclass('mtm.collations') IS NOT NULL") &&
-		is_true(a, "EXISTS (SELECT FROM mtm.collations)");
+	bool		can_rebuild = is_true(a, "EXISTS (SELECT FROM mtm.collations)");
 	char	   *differences;
 
 	mtm_profile_require(newcomer, member, MTM_ASPECT_PLATFORM | MTM_ASPECT_LOCALE | (can_rebuild ? 0 : MTM_ASPECT_COLLATIONS));
@@ -573,6 +573,7 @@ add_member(const char *conninfo, bool as_voter)
 
 	mtm_members_may_change("mtm.add_node()");
 	mtm_needs_log("mtm.add_node()", "Call mtm.join_cluster() on the new server.");
+	mtm_require_supported_objects();
 	mtm_members_copy(members);
 	a->conninfo = mtm_conninfo_completed(conninfo, members[mtm_my_id()].conninfo);
 	if (!mtm_member_is_online(&members[mtm_my_id()]))

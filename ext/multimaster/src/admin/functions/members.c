@@ -129,6 +129,7 @@ mtm_add_member(PG_FUNCTION_ARGS)
 	int			id;
 
 	require_member();
+	mtm_require_supported_objects();
 	mtm_agree_begin();
 	if (find("name = $1 AND state <> 'joining'", TEXTOID, PG_GETARG_DATUM(0), &row))
 		ereport(ERROR,

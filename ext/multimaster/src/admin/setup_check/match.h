@@ -126,7 +126,7 @@ extern List *mtm_config_rejected(void);
 /* Raises an error unless a superuser is connected to the home of a node */
 extern void mtm_config_check_caller(void);
 
-/* The access rules are stored as a setting of this name.  Release 1.7 passes it on, but rejects it, because it has no dot. */
+/* The access rules are stored as a setting of this name. */
 #define MTM_HBA_SETTING "pg_hba"
 
 /* Does this server's pg_hba.conf lack the cluster's access rules, or have others in their place? */

@@ -439,7 +439,7 @@ void
 mtm_match_main(Datum arg)
 {
 	mtm_launcher_connect(MTM_WORKER_SETUP_CHECK);
-	if (mtm_serves())
+	if (mtm_serves() && mtm_objects_are_supported())
 		run_check();
 	else
 		schedule_here(REPEAT_MS);

@@ -132,8 +132,7 @@ missing_rules(Block block, const char *conninfo)
 
 	mtm_members_copy(members);
 	form = find_form(block, mtm_conninfo_user(mine));
-	/* the function came with version 1.8 of the extension */
-	if (form.before == NULL || mtm_match_value("SELECT to_regproc('mtm.hba_lockout')::text", NULL) == NULL)
+	if (form.before == NULL || !mtm_objects_are_supported())
 		return missing;
 	sources = conninfo ? mtm_hba_sources(conninfo) : NIL;
 	for (int id = 1; id <= MTM_MAX_NODES; id++)

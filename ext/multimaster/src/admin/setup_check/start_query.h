@@ -3,7 +3,7 @@
  * start_query.h
  *		The SQL that finds mistakes in a server's configuration files.
  *
- * The mtm command also runs it, on nodes of earlier releases.
+ * The mtm command also runs it.
  *
  *-------------------------------------------------------------------------
  */

@@ -155,7 +155,10 @@ mtm_member_put(int id, const char *name, const char *conninfo, const char *state
 	if (SPI_connect() != SPI_OK_CONNECT || SPI_execute(query, false, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not change mtm.members");
 	SPI_finish();
+	/* An update of the extension needs all members, so a lost one must be removable before it. */
+	mtm_writeset_allow_old_objects(true);
 	mtm_ddl_record(query);
+	mtm_writeset_allow_old_objects(false);
 }
 
 /*

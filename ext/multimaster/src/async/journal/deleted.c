@@ -6,7 +6,8 @@
  * While a row is deleted here, another node may insert a row that references it.  If the foreign key
  * forbids deleting a referenced row, or the referencing row cannot be changed, the merge restores the
  * deleted row with its former values (replication/async_merge/foreign.c).  Those values are kept as
- * text in mtm.deleted_rows.  From version 1.6 of the extension on, images.c is used instead.
+ * text in mtm.deleted_rows.  This serves only stored journals that predate
+ * MTM_STORED_MERGE_RULES; images.c has replaced it.
  *
  *-------------------------------------------------------------------------
  */

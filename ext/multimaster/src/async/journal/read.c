@@ -9,8 +9,8 @@
  *
  * The last row of the result is a trailer rather than an entry.  Its "place" is the position from which
  * to continue.  If the end of the journal was reached, its "upto" says how far we have merged each
- * node's changes; after merging the result, the caller has them too.  For a caller of release 1.6 or
- * later, "changes" carries the timelines (timelines.h).  "version" and "last" are bitmaps of removed
+ * node's changes; after merging the result, the caller has them too.  "changes" carries the
+ * timelines (timelines.h).  "version" and "last" are bitmaps of removed
  * nodes: those from which we no longer fetch, and the subset for which we have no further entry to
  * forward (replication/async_merge/removed.c).
  *
@@ -57,6 +57,15 @@ static uint64 hurried_read = 0;
 static uint64 written_read = 0;
 static uint64 gathered = 0;		/* entries written between the last two reads */
 
+/* The last elements of the array "upto" */
+enum
+{
+	ASKER_UNACKNOWLEDGED = MTM_MAX_NODES + MTM_KNOWN_ELEMENTS,
+	ASKER_APPLY_FAILURES,
+	ASKER_LINKS,
+	ASKER_RELEASE
+};
+
 typedef struct FetchRequest
 {
 	int			node;			/* ID of the calling node */
@@ -64,7 +73,6 @@ typedef struct FetchRequest
 	int			part;			/* resume after this part of the entry at position "after" */
 	merge_version upto[MTM_MAX_NODES + 1];
 	int64		max_bytes;
-	bool		wants_timelines;
 } FetchRequest;
 
 typedef struct Answer
@@ -101,6 +109,26 @@ check_asker(const char *cluster, int node)
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("node %d is not a member of this cluster", node),
 				 errhint("This node has not heard of it yet.")));
+}
+
+/*
+ * Release 1.9 does not send its number, and asks just like 1.8.  So for such a caller we rely on what our own
+ * connection to it has found out.
+ */
+static void
+check_release_of_asker(int node, int n_elements)
+{
+	const uint32 release = mtm_shared->member[node].product_version;
+
+	if (n_elements > ASKER_RELEASE || (n_elements == ASKER_RELEASE && release / 100 == MTM_MINIMUM_RELEASE / 100))
+		return;
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 mtm_release_is_refused(release) ?
+			 errmsg("node %d runs release %s of multimaster, which is too old", node, mtm_release_text(release)) :
+			 errmsg("node %d has not yet learned the release of node %d", mtm_shared->my_id, node),
+			 errhint("Every member must run release %s or later.", MTM_MINIMUM_VERSION),
+			 errhidestmt(true)));
 }
 
 static void
@@ -252,8 +280,7 @@ read_entries(const FetchRequest *q, Answer *answer)
 	/* J2: flush what we are about to send.  Only asynchronous commits can still be unflushed. */
 	flushed = pg_atomic_read_u64(&mtm_journal->commit_lsn);
 	XLogFlush(flushed);
-	if (q->wants_timelines)
-		mtm_row_set(&answer->row, "changes", timelines(snapshot, flushed, settled - 1));
+	mtm_row_set(&answer->row, "changes", timelines(snapshot, flushed, settled - 1));
 	UnregisterSnapshot(snapshot);
 
 	mtm_row_set(&answer->row, "place", Int64GetDatum(answer->place));
@@ -322,8 +349,8 @@ mtm_journal_note_unacknowledged(int node, uint32 count, uint8 apply_failures)
 /*
  * read_journal(cluster text, node int, after int8, part int, upto int8[], max_bytes int)
  *
- * Returns journal entries to another node; see the file header.  Newer releases append further values
- * to "upto": the last run of this node that the caller knows, and the caller's status figures.
+ * Returns journal entries to another node; see the file header.  Further values follow in "upto":
+ * the last run of this node that the caller knows, the caller's status figures, and its release.
  */
 Datum
 mtm_read_journal(PG_FUNCTION_ARGS)
@@ -337,22 +364,16 @@ mtm_read_journal(PG_FUNCTION_ARGS)
 	check_asker(text_to_cstring(PG_GETARG_TEXT_PP(0)), q.node);
 	deconstruct_array(PG_GETARG_ARRAYTYPE_P(4), INT8OID, sizeof(int64), FLOAT8PASSBYVAL, TYPALIGN_DOUBLE, &upto,
 					  NULL, &n);
-	for (int i = 0; i < Min(n, MTM_MAX_NODES); i++)
+	check_release_of_asker(q.node, n);
+	for (int i = 0; i < MTM_MAX_NODES; i++)
 		q.upto[i + 1] = DatumGetInt64(upto[i]);
-	/* The two elements after the timeline are the caller's counts of differences and apply failures */
-	if (n > MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1)
-		mtm_journal_note_unacknowledged(q.node, (uint32) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS]),
-										(uint8) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 1]));
-	/* From release 1.8 on, the next element describes the caller's connections to other nodes */
-	if (n > MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 2)
-	{
-		LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
-		mtm_shared->member[q.node].figures.links = (uint32) DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_ELEMENTS + 2]);
-		mtm_shared->member[q.node].links_ms = mtm_lease_clock_ms();
-		LWLockRelease(mtm_shared->status_lock);
-	}
-	q.wants_timelines = n >= MTM_MAX_NODES + MTM_KNOWN_ELEMENTS;
-	if (q.wants_timelines && DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_RUNS]) != 0)
+	mtm_journal_note_unacknowledged(q.node, (uint32) DatumGetInt64(upto[ASKER_UNACKNOWLEDGED]),
+									(uint8) DatumGetInt64(upto[ASKER_APPLY_FAILURES]));
+	LWLockAcquire(mtm_shared->status_lock, LW_EXCLUSIVE);
+	mtm_shared->member[q.node].figures.links = (uint32) DatumGetInt64(upto[ASKER_LINKS]);
+	mtm_shared->member[q.node].links_ms = mtm_lease_clock_ms();
+	LWLockRelease(mtm_shared->status_lock);
+	if (DatumGetInt64(upto[MTM_MAX_NODES + MTM_KNOWN_RUNS]) != 0)
 		check_timeline(&q, upto + MTM_MAX_NODES);
 	else
 		check_memory(&q);

@@ -17,7 +17,7 @@
 
 /*
  * The array in a call of mtm.read_journal() has these elements after those for the nodes: the
- * last run that the caller knows of the server.  Releases before 1.6 neither send nor read them.
+ * last run that the caller knows of the server.
  */
 enum
 {

@@ -155,7 +155,7 @@ typedef struct MtmShared
 	char		start_error[MTM_REASON_MAX];	/* has ended the worker's last start; "": none */
 	volatile bool disabled;		/* mtm_node_disable() was called */
 	uint64		term;
-	int			version;		/* of messages that all members speak */
+	volatile uint32 home_release;	/* of the SQL objects in the home; 0 until its applier has started */
 	int			leader;			/* 0: unknown */
 	int			role;			/* enum raft_role */
 	uint64		config_index;

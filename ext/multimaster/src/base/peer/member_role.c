@@ -146,8 +146,7 @@ member_confirms(int member, Oid role)
 	conninfo = mtm_remote_query(remote, psprintf("SELECT conninfo FROM %s.nodes() WHERE id OPERATOR(pg_catalog.=) %d",
 												 members[member].referee ? "referee" : "mtm", mtm_shared->my_id), 0, NULL, &error);
 	mtm_remote_close(remote);
-	/* A release before 1.8 does not tell a default user name.  It accepts any role with REPLICATION itself. */
-	return conninfo != NULL && (named_user(conninfo)[0] == '\0' || get_role_oid(named_user(conninfo), true) == role);
+	return conninfo != NULL && get_role_oid(named_user(conninfo), true) == role;
 }
 
 void

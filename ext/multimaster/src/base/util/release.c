@@ -1,11 +1,15 @@
 /*-------------------------------------------------------------------------
  *
  * release.c
- *		Determines the release of the extension's SQL objects.
+ *		The releases of members, and of the extension's SQL objects.
  *
- * Some features need the support of all nodes, or must not be lost by downgrading a node.  Such a
- * feature is enabled only when the SQL objects have been updated to the release that introduced it.
- * That is safe because ALTER EXTENSION UPDATE first checks the release of every member.
+ * This build works only with members and SQL objects of MTM_MINIMUM_RELEASE or later, so that no feature
+ * has to ask whether it is available.  Older members are refused (core/order/order.c and
+ * replication/async_merge/exchange.c), and so are writes with older objects (capture/writeset/old_objects.c).
+ *
+ * Logs and journals of every earlier release must still be applied, though.  An update of the extension is
+ * itself an entry, which all nodes apply at the same point.  The version of the objects therefore tells by
+ * which rules an entry was written.
  *
  */
 #include "postgres.h"
@@ -21,6 +25,7 @@
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
 
+#include "core/raft/raft.h"
 #include "release.h"
 
 #define EXTENSION	"multimaster"
@@ -33,8 +38,29 @@ mtm_release_of(const char *version)
 {
 	unsigned	major;
 	unsigned	minor;
+	unsigned	fix = 0;
 
-	return sscanf(version, "%u.%u", &major, &minor) == 2 ? major * 10000 + minor * 100 : 0;
+	return sscanf(version, "%u.%u.%u", &major, &minor, &fix) >= 2 ? major * 10000 + minor * 100 + fix : 0;
+}
+
+char *
+mtm_release_text(uint32 release)
+{
+	return psprintf("%u.%u", release / 10000, release / 100 % 100);
+}
+
+bool
+mtm_release_refuse(int member, uint32 release)
+{
+	static uint32 last_seen[RAFT_MAX_MEMBERS + 1];
+
+	Assert(member >= 1 && member <= RAFT_MAX_MEMBERS);
+	if (mtm_release_is_refused(release) && release != last_seen[member])
+		ereport(LOG,
+				(errmsg("refusing node %d, which runs release %s of multimaster", member, mtm_release_text(release)),
+				 errhint(MTM_OLD_MEMBER_HINT)));
+	last_seen[member] = release;
+	return mtm_release_is_refused(release);
 }
 
 /* Reads the release from pg_extension.  Sets *committed to false if the current transaction wrote that row. */
@@ -74,8 +100,8 @@ mtm_release_of_objects(void)
 	return read_release(&committed);
 }
 
-bool
-mtm_objects_are_since(uint32 release)
+static bool
+has_release(uint32 release)
 {
 	bool		committed = false;
 	uint32		now;
@@ -94,8 +120,36 @@ mtm_objects_are_since(uint32 release)
 	return now >= release;
 }
 
-bool
-mtm_objects_stay_since(uint32 release)
+static bool
+has_committed_release(uint32 release)
 {
-	return mtm_objects_are_since(release) && at_least >= release;
+	return has_release(release) && at_least >= release;
+}
+
+bool
+mtm_objects_are_supported(void)
+{
+	if (at_least < MTM_MINIMUM_RELEASE && !IsTransactionOrTransactionBlock())
+	{
+		MemoryContext context = CurrentMemoryContext;
+
+		StartTransactionCommand();
+		(void) has_release(MTM_MINIMUM_RELEASE);
+		CommitTransactionCommand();
+		MemoryContextSwitchTo(context);
+		return at_least >= MTM_MINIMUM_RELEASE;
+	}
+	return has_committed_release(MTM_MINIMUM_RELEASE);
+}
+
+bool
+mtm_stored_tables_predate(MtmStoredChange change)
+{
+	return !has_release(change);
+}
+
+bool
+mtm_stored_entry_predates(MtmStoredChange change)
+{
+	return !has_committed_release(change);
 }

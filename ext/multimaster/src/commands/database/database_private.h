@@ -67,7 +67,6 @@ extern void mtm_db_wake_cleaner(void);
 extern bool mtm_db_restore_statement(MtmUtility *call);
 
 /* install.c */
-extern void mtm_db_install_init(void);
 extern void mtm_db_install_transaction(XactEvent event);
 
 #endif							/* MTM_DATABASE_PRIVATE_H */

@@ -19,31 +19,15 @@
 
 #define POLL_MS		10
 
-/* As mtm_release_of() gives it; 0 until the home's applier has started */
-static pg_atomic_uint32 *home_release = NULL;
-
 /* Of the transaction that updates the home */
 static bool updates = false;
 static uint32 new_release;
-
-static void
-init_memory(void *memory)
-{
-	home_release = memory;
-	pg_atomic_init_u32(home_release, 0);
-}
-
-void
-mtm_db_install_init(void)
-{
-	mtm_shared_area_add("multimaster home release", sizeof(*home_release), 0, init_memory);
-}
 
 void
 mtm_db_applier_starts(void)
 {
 	StartTransactionCommand();
-	pg_atomic_write_u32(home_release, mtm_release_of_objects());
+	mtm_shared->home_release = mtm_release_of_objects();
 	CommitTransactionCommand();
 }
 
@@ -68,8 +52,11 @@ mtm_db_install_transaction(XactEvent event)
 		new_release = mtm_release_of_objects();
 		return;
 	}
-	if (event == XACT_EVENT_COMMIT && pg_atomic_exchange_u32(home_release, new_release) != new_release)
+	if (event == XACT_EVENT_COMMIT && mtm_shared->home_release != new_release)
+	{
+		mtm_shared->home_release = new_release;
 		mtm_db_set_all_unprepared();
+	}
 	updates = false;
 }
 
@@ -83,9 +70,9 @@ install(uint32 release)
 	SPI_connect();
 	/* users' event triggers would write on this node only, and the owner's defaults could make it fail */
 	if (SPI_execute(psprintf("SET LOCAL session_replication_role = replica; SET LOCAL synchronous_commit = off;"
-							 " SET LOCAL default_tablespace = ''; SET LOCAL default_table_access_method = heap; %s '%u.%u'",
+							 " SET LOCAL default_tablespace = ''; SET LOCAL default_table_access_method = heap; %s '%s'",
 							 installed == 0 ? "CREATE EXTENSION multimaster VERSION" : "ALTER EXTENSION multimaster UPDATE TO",
-							 release / 10000, release / 100 % 100), false, 0) != SPI_OK_UTILITY)
+							 mtm_release_text(release)), false, 0) != SPI_OK_UTILITY)
 		elog(ERROR, "could not install extension \"multimaster\"");
 	SPI_finish();
 }
@@ -98,7 +85,7 @@ mtm_db_install(void)
 	Assert(mtm_am_applier && !mtm_db_is_home());
 	do
 	{
-		while ((release = pg_atomic_read_u32(home_release)) == 0)
+		while ((release = mtm_shared->home_release) == 0)
 			(void) mtm_background_sleep(POLL_MS, MTM_WAIT_STARTUP);
 		SetCurrentStatementStartTimestamp();
 		StartTransactionCommand();
@@ -106,5 +93,5 @@ mtm_db_install(void)
 		install(release);
 		PopActiveSnapshot();
 		CommitTransactionCommand();
-	} while (release != pg_atomic_read_u32(home_release));
+	} while (release != mtm_shared->home_release);
 }

@@ -220,5 +220,4 @@ mtm_db_commands_init(void)
 {
 	mtm_db_users_init();
 	mtm_db_keys_init();
-	mtm_db_install_init();
 }

@@ -160,10 +160,11 @@ mtm_ddl_classify_node(Node *stmt)
 			return MTM_DDL_LOCAL_NOTICE;
 
 		case T_CreateSubscriptionStmt:
+			mtm_require_supported_objects();
 			ereport(ERROR,
 					(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
-					 errmsg("CREATE SUBSCRIPTION requires a synchronous cluster with version 1.7 of extension \"multimaster\""),
-					 errhint("In a synchronous cluster, run ALTER EXTENSION multimaster UPDATE.  Otherwise, subscribe with a server outside the cluster.")));
+					 errmsg("CREATE SUBSCRIPTION requires a synchronous cluster"),
+					 errhint("Subscribe with a server outside the cluster.")));
 			break;
 
 			/* with IF EXISTS and nothing there, nothing happens anywhere */

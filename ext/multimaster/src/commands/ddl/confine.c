@@ -8,7 +8,7 @@
  * the tables that are connected to the locked ones.  This file lists the statements known to be confined.  While any
  * other one commits, all commits wait.
  *
- * With multimaster.ddl_precedence, and until all nodes run release 1.7, nothing is locked on other nodes.  All of
+ * With multimaster.ddl_precedence, nothing is locked on other nodes.  All of
  * these tables are then closed before the statement begins.
  *
  * As a safeguard, any table that the transaction has locked against writers is closed at commit.

@@ -3,7 +3,7 @@
  * fence.c
  *		Keeps other nodes' writes out of a table without locking it there.
  *
- * This is how DDL takes precedence (multimaster.ddl_precedence), and how it works until all nodes run release 1.7.
+ * This is how DDL takes precedence (multimaster.ddl_precedence).
  * A statement that keeps writers out of a table loses against each write of it that is ordered while the statement
  * runs; on a busy table it would be retried for ever.  So before it takes its first lock, it has the leader reject
  * other nodes' writes of that table (core/lock/lock_fence.c), and waits until all earlier ones are applied here.

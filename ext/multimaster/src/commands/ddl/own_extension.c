@@ -227,8 +227,7 @@ ask_releases(MtmMemberStatus *members)
 					 errmsg("cannot update extension \"%s\": node %d cannot be reached", NAME, id),
 					 errdetail_internal("%s", error),
 					 errhint("Retry the statement when it is back, or remove it with mtm.part_node().")));
-		release = mtm_remote_ask(conn, psprintf("node %d", id),
-								 "SELECT release FROM mtm.releases() WHERE id = mtm.my_node_id()", 0, NULL);
+		release = mtm_remote_ask(conn, psprintf("node %d", id), MTM_OWN_RELEASE_QUERY, 0, NULL);
 		m->product_version = release != NULL ? mtm_release_of(release) : 0;
 		mtm_remote_close(conn);
 	}
@@ -282,8 +281,8 @@ require_release_everywhere(const char *version)
 							 version, id)));
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-				 errmsg("cannot update extension \"%s\" to version %s: node %d runs release %u.%u",
-						NAME, version, id, m->product_version / 10000, m->product_version / 100 % 100),
+				 errmsg("cannot update extension \"%s\" to version %s: node %d runs release %s",
+						NAME, version, id, mtm_release_text(m->product_version)),
 				 m->connected ? 0 :
 				 errdetail("That is the release it last reported.  This node has waited %d s for a connection to it.",
 						   RELEASE_TIMEOUT_S),
@@ -312,13 +311,15 @@ update(AlterExtensionStmt *stmt, MtmUtility *call)
 		named->options = list_make1(makeDefElem("new_version", (Node *) makeString(wanted), -1));
 		require_release_everywhere(wanted);
 		mtm_check_peers_have((Node *) named, false);
-		/* cluster-wide locks depend on the committed version, which cannot be read once the update has begun */
-		(void) mtm_objects_stay_since(mtm_release_of(installed));
+		/* This caches the committed version, which cannot be read once the update has begun. */
+		(void) mtm_objects_are_supported();
+		mtm_writeset_allow_old_objects(true);
 		/* rows may get other names: capture/writeset/row_key.c, K4 */
 		mtm_agree_begin();
 		mtm_ddl_record(psprintf("ALTER EXTENSION " NAME " UPDATE TO %s", quote_identifier(wanted)));
 	}
 	run_as_owner(call);
+	mtm_writeset_allow_old_objects(false);
 }
 
 void
@@ -326,7 +327,7 @@ mtm_own_extension(MtmUtility *call)
 {
 	Node	   *stmt = call->pstmt->utilityStmt;
 	const bool	updates_home = IsA(stmt, AlterExtensionStmt) && mtm_my_id() != 0 && mtm_db_is_home();
-	const bool	lacked_epochs = updates_home && mtm_release_of_objects() < MTM_XID_EPOCHS_SINCE;
+	const bool	lacked_epochs = updates_home && mtm_stored_tables_predate(MTM_STORED_XID_EPOCHS);
 
 	if (updates_home)
 		mtm_db_note_update();
@@ -338,6 +339,6 @@ mtm_own_extension(MtmUtility *call)
 		mtm_writeset_note_local();
 		run_as_owner(call);
 	}
-	if (lacked_epochs && mtm_release_of_objects() >= MTM_XID_EPOCHS_SINCE)
+	if (lacked_epochs && !mtm_stored_tables_predate(MTM_STORED_XID_EPOCHS))
 		mtm_xid_note_update();
 }

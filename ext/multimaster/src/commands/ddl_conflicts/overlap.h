@@ -17,7 +17,7 @@
 #define MTM_DDL_OPEN_KEY	mtm_db_key(UINT64CONST(0x6d746d206f70656e))
 #define MTM_DDL_TURN_KEY	mtm_db_key(UINT64CONST(0x6d746d207475726e))
 
-/* In mode KEY SHARE, tells the nodes of release 1.8 that a log entry concerns all databases (overlap.c, O8) */
+/* In mode KEY SHARE, tells the nodes that a log entry concerns all databases (overlap.c, O8) */
 #define MTM_DDL_ROLES_NOTE	UINT64CONST(0x6d746d2070726976)
 
 /* ---- footprint.c ---- */

@@ -481,7 +481,7 @@ mtm_build_main(Datum arg)
 	{
 		me->wanted = false;
 		MemoryContextSwitchTo(build_context);
-		analyze_in = mtm_analyze_step(&me->wanted);
+		analyze_in = mtm_objects_are_supported() ? mtm_analyze_step(&me->wanted) : -1;
 		MemoryContextSwitchTo(TopMemoryContext);
 		MemoryContextReset(build_context);
 		pgstat_report_stat(analyze_in != 0);

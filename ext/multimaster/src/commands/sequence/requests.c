@@ -40,6 +40,7 @@
 #include "base/launcher/launcher.h"
 #include "locks/manager/lock.h"
 #include "base/node/node.h"
+#include "capture/writeset/capture.h"
 #include "commands/xid/xid.h"
 #include "consensus/commit_order/turn.h"
 #include "sequence_private.h"
@@ -125,6 +126,7 @@ ask(Oid relid, const MtmSequenceDef *def, const MtmPosition *local, int64 want, 
 	char	   *relname;
 
 	mtm_require_writable();
+	mtm_require_supported_objects();
 	mtm_altered_known_names(relid, &nspname, &relname);
 	SpinLockAcquire(&request->mutex);
 	/* unique among those who have had this slot */

@@ -10,6 +10,7 @@
 #include "common/pg_prng.h"
 #include "utils/builtins.h"
 
+#include "capture/writeset/capture.h"
 #include "slots_private.h"
 
 /* How long another node may take to report a new copy, or that its consumer has left */
@@ -126,6 +127,7 @@ mtm_slot_created(uint64 first)
 	/* An error drops it again */
 	MyReplicationSlot->data.persistency = RS_EPHEMERAL;
 	mtm_require_writable();
+	mtm_require_supported_objects();
 	mtm_require_lasting_failover();
 	if (MyReplicationSlot->data.two_phase)
 		mtm_slot_refuse_option("two_phase");

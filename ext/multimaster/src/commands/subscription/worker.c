@@ -198,7 +198,7 @@ await_writer_role(void)
 		CommitTransactionCommand();
 		if (is_outdated)
 			stop("the subscription was changed");
-		if (mtm_serves() && mtm_writer_is_me())
+		if (mtm_serves() && mtm_writer_is_me() && mtm_objects_are_supported())
 			return;
 		(void) mtm_background_sleep(POLL_MS, MTM_WAIT_IDLE);
 		CHECK_FOR_INTERRUPTS();

@@ -45,6 +45,4 @@ extern void mtm_xid_serve(void);
 extern void mtm_xid_init(void);
 extern void mtm_xid_functions_init(void);
 
-#define MTM_XID_EPOCHS_SINCE	10900
-
 #endif							/* MTM_XID_H */

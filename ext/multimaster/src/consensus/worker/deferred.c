@@ -21,7 +21,6 @@
 /* The fields of a message that we need to keep.  A whole struct wire_msg takes several kilobytes. */
 typedef struct Deferred
 {
-	uint8		version;
 	uint8		from;
 	uint8		to;
 	uint64		cluster;
@@ -36,7 +35,6 @@ deliver(struct order *order, const Deferred *d, uint64 now_ms)
 {
 	struct wire_msg msg;
 
-	msg.version = d->version;
 	msg.type = WIRE_PROPOSE;
 	msg.from = d->from;
 	msg.to = d->to;
@@ -78,7 +76,7 @@ mtm_deferred_receive(struct order *order, const struct wire_msg *msg, uint64 now
 		void	   *data = MemoryContextAlloc(TopMemoryContext, propose->len);
 		Deferred   *d = &deferred[n_deferred++];
 
-		*d = (Deferred) {.version = msg->version,.from = msg->from,.to = msg->to,.cluster = msg->cluster,.propose = *propose};
+		*d = (Deferred) {.from = msg->from,.to = msg->to,.cluster = msg->cluster,.propose = *propose};
 		d->propose.data = memcpy(data, propose->data, propose->len);
 		return;
 	}

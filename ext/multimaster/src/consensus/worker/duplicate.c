@@ -16,7 +16,7 @@
  * D3. After a start, "mtm backup pgbackrest-push" waits until a member has reached this server, or
  *	   else a clone would write to the node's archive.  MTM_UNCONFIRMED_FILE exists until then.
  *
- * Callers of releases before 1.9 send no comment, and are always admitted.
+ * A caller without that comment is let in only to be named and refused by its HELLO (core/order/order.c).
  *
  *-------------------------------------------------------------------------
  */

@@ -386,7 +386,7 @@ mtm_row_wait_lock(MtmLockTuple lock_here, Relation relation, ItemPointer tid, Sn
 bool
 mtm_row_wait_all(uint64 key, Oid relid, unsigned access, bool checked_late, bool proposes)
 {
-	const bool	everything = checked_late || (access & (BULK_UNLOCKED | BULK_MIXED)) != 0 ||
+	const bool	everything = checked_late || (access & BULK_UNLOCKED) != 0 ||
 		(proposes && (access & BULK_WHOLE));
 	struct lock_claim claim = {.space = key,.label = relid};
 	bool		locked = true;

@@ -116,8 +116,7 @@ mtm_commit_check(void)
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot replicate changes of a session whose replication origin exists only on this node"),
 				 errhint("Get its position with pg_replication_origin_progress(), and call pg_replication_origin_drop().  "
-						 "Then call pg_replication_origin_create() and pg_replication_origin_advance() in this database, "
-						 "which needs version 1.8 of the extension.")));
+						 "Then call pg_replication_origin_create() and pg_replication_origin_advance() in this database.")));
 	mtm_require_writable();
 	mtm_slots_describe_size();
 	(void) mtm_in_doubt_check_serializable(true, true);

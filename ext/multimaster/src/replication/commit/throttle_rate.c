@@ -99,19 +99,16 @@ mtm_throttle_decided(uint64 index, const struct wire_entry *txn)
 static struct flow_report
 report_of(const struct wire_status *says, bool referee, struct log_store *store)
 {
-	bool		measures = says->figures.max_log_mb != 0;
-	uint64		limit_mb = measures ? Min(says->figures.max_log_mb, mtm_max_log_size) : mtm_max_log_size;
-
-	/* releases before 1.6 disable themselves by what they have not applied durably */
-	uint64		bytes = log_bytes_from(store, (measures ? says->applied : says->durable_applied) + 1);
+	/* A member that reports no figures has a limit of 0. */
+	uint64		limit_mb = Min(says->figures.max_log_mb ? says->figures.max_log_mb : PG_UINT32_MAX, mtm_max_log_size);
+	uint64		bytes = log_bytes_from(store, says->applied + 1);
 
 	return (struct flow_report) {
 		.present = true,
 		.online = says->state == ORDER_NODE_ONLINE,
 		.referee = referee,
-		.measures = measures,
 		.epoch = says->epoch,
-		.delay_ms = 2 * (measures ? REPORT_MS : Max(mtm_heartbeat_send_timeout, REPORT_MS)),
+		.delay_ms = 2 * REPORT_MS,
 		.log_last = says->log_last,
 		.applied = says->applied,
 		.apply_index = says->figures.apply_index,

@@ -570,7 +570,8 @@ finish_prepared(const char *given, bool commit)
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
 				 errmsg("%s PREPARED cannot follow changes in the same transaction",
 						commit ? "COMMIT" : "ROLLBACK")));
-	mtm_writeset_begin();
+	/* Its locks may be in the way of an update of the extension, so this works with old SQL objects too. */
+	mtm_require_writable();
 	strlcpy(current.gid, check_finish(given), sizeof(current.gid));
 	current.key = gid_key(current.gid);
 	current.commit = commit;
