@@ -5,7 +5,7 @@
 #	make install	puts them where PostgreSQL and the shell find them
 #	make demo		a cluster in action; installs what is missing, as root
 #	make check		some tests of every subsystem, in five minutes; installs what is missing, as root
-#	make check-full	all that continuous integration runs
+#	make check-full	the tests of continuous integration, and the other short ones
 #	make check-release	every kind of test, on PostgreSQL 18 with assertions and on the other versions
 #	make soak MINUTES=60	exhaustive sweeps and fresh seeds; continues where it stopped
 #	make differential SEEDS=100	generated SQL on a cluster and on a stock server

@@ -140,7 +140,7 @@ tidy()
 	esac
 	# The filter compares the ends of paths.  Only the last directory is given, because of includes with "..".
 	options+=("--line-filter=[$(printf '%s\n' "$@" | sed -E 's|.*/(.*/)|\1|; s|.*|{"name":"&"}|' | paste -sd ,)]")
-	clang-tidy --quiet --config-file=.clang-tidy --header-filter=. "${options[@]}" "$file" -- "${flags[@]}" || return 1
+	clang-tidy-22 --quiet --config-file=.clang-tidy --header-filter=. "${options[@]}" "$file" -- "${flags[@]}" || return 1
 	touch "$key"
 }
 
@@ -162,7 +162,7 @@ runs=$(c_runs | awk 'NR == FNR { wanted[$0]; next } { for (i = 3; i <= NF; i++) 
 if [ -n "$runs" ]; then
 	server_headers=$("$pg_config" --includedir-server) && client_headers=$("$pg_config" --includedir) &&
 		passed=$(scripts/cache-dir.sh lint) &&
-		setup=$(clang-tidy --version | grep version && "$pg_config" --version && sha256sum .clang-tidy scripts/lint.sh) || exit 1
+		setup=$(clang-tidy-22 --version | grep version && "$pg_config" --version && sha256sum .clang-tidy scripts/lint.sh) || exit 1
 	export server_headers client_headers passed setup full
 	export -f tidy
 	# Huge pages save the analyzer about a tenth of its time.

@@ -1,4 +1,5 @@
-# Runs .ci/run for every change, "make soak" every night, and "make check-release" on request.
+# Runs .ci/run and a build with GCC 16 for every change, "make check-full" and "make soak" every night, and
+# "make check-release" on request.
 #
 # The tests need root and a privileged container, because they create namespaces and mounts,
 # and the whole history, because they build earlier releases.
@@ -54,10 +55,24 @@ jobs:
         with:
           name: logs
           path: |
-            build/log
-            build/tests
+            **/build/log
+            **/build/tests
+            build/lint.log
             **/tests/*/log
             **/tests/regress/regression.diffs
+
+  # The other jobs use the compiler of Debian 12, where the packages are built.
+  gcc-16:
+    if: github.event_name == 'push' || github.event_name == 'pull_request'
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    container: gcc:16
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: apt-get update -q && scripts/install-packages.sh build
+      - run: make -j"$(nproc)" CC=gcc COPT=-Werror
 
   # A job may last six hours.  The next soak continues where this one stopped.
   long:
@@ -84,7 +99,7 @@ jobs:
           path: build/tests/soak/results
           key: soak-${{ github.sha }}-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: soak-
-      - run: make ${{ github.event_name == 'schedule' && 'soak MINUTES=240' || 'check-release' }}
+      - run: make -k ${{ github.event_name == 'schedule' && 'check-full soak MINUTES=180' || 'check-release' }}
         timeout-minutes: 340
       - uses: actions/cache/save@v4
         if: always()

@@ -103,8 +103,8 @@ like($said, qr/^1 .*inner\.h:1:.*redundant-expression/, 'a new header that only 
 unlike($said, qr/(old\.c|outer\.h):\d+:\d+: error/, 'their own findings do not count');
 
 # The cache.  A wrapper records which files clang-tidy compiles.
-write_file("$dir/bin/clang-tidy", qq(#!/bin/sh\necho "\$*" >>'$dir/calls'\nexec ) . run('which clang-tidy') . qq( "\$@"\n));
-chmod 0755, "$dir/bin/clang-tidy" or die $!;
+write_file("$dir/bin/clang-tidy-22", qq(#!/bin/sh\necho "\$*" >>'$dir/calls'\nexec ) . run('which clang-tidy-22') . qq( "\$@"\n));
+chmod 0755, "$dir/bin/clang-tidy-22" or die $!;
 $ENV{PATH} = "$dir/bin:$ENV{PATH}";
 
 sub compiled

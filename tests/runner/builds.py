@@ -57,7 +57,7 @@ def install(build: Build, cleanup: contextlib.ExitStack) -> None:
     cache = subprocess.run([TOP / "scripts/cache-dir.sh", "versions"], stdout=subprocess.PIPE, text=True, check=False)
     if cache.returncode != 0:
         raise SystemExit(1)
-    lock = cleanup.enter_context(open(Path(cache.stdout.strip()) / "installed.lock", "w"))
+    lock = cleanup.enter_context(open(Path(cache.stdout.strip()) / f"installed{build.bindir().replace('/', '-')}.lock", "w"))
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent.parent
 MANIFEST = TESTS / "manifest"
-TIERS = ("check", "full", "release", "soak")
+TIERS = ("check", "ci", "full", "release", "soak")
 NEEDS = re.compile(r"cpu|idle|installed|root|alone|serial|psycopg2|upgrade-to-\d+|apt:\w+")
 TEST_FILE = re.compile(r".*\.(t|pl)|unit/test_.*\.c|fuzz/fuzz_.*\.c")
 SCRIPT = re.compile(r".*\.(py|sh)")

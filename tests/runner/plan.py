@@ -59,7 +59,7 @@ def tier_names(text: str) -> list[str]:
 def add_options(parser: argparse.ArgumentParser) -> None:
     """Adds the options that a pass in the manifest can have too."""
     parser.add_argument("names", nargs="*", metavar="RUN|PATH",
-                        help="check, full, release or soak; files or directories below tests/; or both, for a part of a run")
+                        help="check, ci, full, release or soak; files or directories below tests/; or both, for a part of a run")
     parser.add_argument("--tiers", type=tier_names, help="only entries of these tiers (default: each file's first tier)")
     parser.add_argument("--version", type=int, metavar="MAJOR", help="of PostgreSQL (default: the installed one)")
     parser.add_argument("--assert", dest="assertions", action="store_true", help="on a PostgreSQL built with assertions")

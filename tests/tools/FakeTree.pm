@@ -24,7 +24,9 @@ sub new
 	$self->write('tests/tools/Makefile', "all:\n");
 	$self->write_script('scripts/cache-dir.sh', "echo $self->{top}/build");
 	$self->write_script('scripts/install-packages.sh', qq{echo "\$*" >$self->{top}/packages});
-	$self->write_script('tests/versions/provide.sh', 'while [ "${1#/}" = "$1" ]; do SERVER="$SERVER$1"; shift; done; SERVER=$SERVER "$@"');
+	$self->write_script('scripts/lint.sh', 'echo "$PWD has a bug"; [ ! -e lint.fails ]');
+	$self->write_script('tests/versions/provide.sh',
+		'while expr "$1" : "[-0-9]" >/dev/null; do SERVER="$SERVER$1"; shift; done; SERVER=$SERVER "$@"');
 	return $self;
 }
 

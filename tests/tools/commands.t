@@ -1,4 +1,4 @@
-# ../run selects, orders and judges tests as the manifest says, .ci/run adds up its two parts, and
+# ../run selects, orders and judges tests as the manifest says, .ci/run adds up its parts, and
 # the Makefile hands PG_CONFIG on.
 
 use strict;
@@ -96,14 +96,16 @@ for my $command ('make core PG_CONFIG=pg/pg_config', 'PG_CONFIG=./pg/pg_config m
 
 # --- .ci/run ---
 
-new_tree("check: --tiers check\nfull: --tiers full\ncheck 1 - t/a.t\nfull 1 - t/b.t\nfull 1 - t/c.t\n");
+new_tree("check: --tiers check\nci: --tiers ci\ncheck 1 - t/a.t\nci 1 - t/b.t\nci 1 - t/c.t\nfull 1 - t/d.t\n");
 $tree->write_script('tests/t/c.t', 'echo "1..0 # SKIP not here"');
-is(run('.ci/run'), '0 a b', '.ci/run runs each test once');
-like($output, qr/^skipped t\/c\.t: not here\n.*\n2 passed, 0 failed, 1 skipped\n\z/ms, 'and ends with the sum');
-is(run('touch a.fails; .ci/run'), '1 a b', 'a failure in the first part fails the run, but does not end it');
-like($output, qr/^FAILED t\/a\.t[^\n]*\nmake check: .*\n1 passed, 1 failed, 1 skipped\n\z/ms, 'it is repeated at the end');
+is(run('.ci/run'), '0 a18 b18', '.ci/run runs each test of its tiers once, on PostgreSQL 18');
+like($output, qr/^skipped t\/c\.t: not here\n.*\n3 passed, 0 failed, 1 skipped\n\z/ms, 'and ends with the sum');
+like(run('touch lint.fails; .ci/run') . $output, qr/^1 .* has a bug\nFAILED scripts.lint.*\n2 passed, 1 failed/s,
+	'a finding of the linter fails it');
+is(run('rm lint.fails; touch a.fails; .ci/run'), '1 a18 b18', 'a failure in the first part fails the run, but does not end it');
+like($output, qr/^FAILED t\/a\.t[^\n]*\nmake check: .*\n2 passed, 1 failed, 1 skipped\n\z/ms, 'it is repeated at the end');
 $tree->write('Makefile', "installed:\ncheck:\n\ttrue\n");
-like(run('.ci/run') . $output, qr/^1 .*\n1 passed, 1 failed, 1 skipped\n\z/s, 'a part without a result is a failure');
+like(run('.ci/run') . $output, qr/^1 .*\n2 passed, 1 failed, 1 skipped\n\z/s, 'a part without a result is a failure');
 
 # --- verdicts ---
 
