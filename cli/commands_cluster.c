@@ -265,6 +265,7 @@ const struct command cluster_commands[] = {
 		"    --assume-down --yes",
 		.options = {NODE_TO_ASK, OPT_ASSUME_DOWN, OPT_FORCE, OPT_YES, OPT_TIMEOUT, OPT_QUIET, OPT_HELP},
 		.run = run_cluster_force_quorum,
+		.accepts_old_objects = true,	/* they cannot be updated without a majority */
 	},
 	{.name = NULL}
 };

@@ -201,6 +201,7 @@ struct command
 	enum option_id options[COMMAND_MAX_OPTIONS];	/* OPT_HELP is the last, and is in all */
 	const struct command *sub;	/* a group: no run function */
 	enum mtm_exit (*run) (const struct invocation *inv);
+	bool		accepts_old_objects;	/* see server/release.c */
 };
 
 struct invocation

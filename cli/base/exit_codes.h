@@ -14,7 +14,7 @@
 #define MTM_EXIT_CODES(X) \
 	X(OK, 0, "The command succeeded. For a status command, every node is online.") \
 	X(USAGE, 1, "The command line is invalid. Nothing was changed.") \
-	X(CONFIG, 2, "There is a problem with this machine or the configuration, such as a missing file or program, a port in use, insufficient permissions or a rejected setting.") \
+	X(CONFIG, 2, "There is a problem with this machine or the configuration, such as a missing file or program, a port in use, insufficient permissions, a rejected setting, or a node or extension whose release is too old.") \
 	X(CONNECT, 3, "No server could be reached, or authentication failed.") \
 	X(DEGRADED, 4, "The cluster has a majority, but not every node is online. This code is also used when a trigger or index has failed, a disk, a backup, WAL archiving or a replication slot needs attention, a node could not be checked or has rejected a setting, a health endpoint is down, a standby is not replicating, a proxy check fails, a comparison of the nodes is incomplete, or a certificate is invalid or about to expire.") \
 	X(NO_QUORUM, 5, "The cluster is reachable but has no majority (quorum), so it does not accept writes.") \

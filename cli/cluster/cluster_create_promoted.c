@@ -19,6 +19,7 @@
 #include "../base/process.h"
 #include "../server/connection.h"
 #include "../server/conninfo.h"
+#include "../server/release.h"
 #include "../server/sandbox.h"
 #include "../server/server_processes.h"
 #include "../standby/standby.h"
@@ -74,8 +75,10 @@ asynchronous_link(const struct standby *s, const struct primary *p)
 {
 	static const char *const address[] = {"host", "hostaddr", "port", NULL};
 	const char *id = standby_copied_value(s, "node_id");
-	const char *link = primary_value(p, text_format("SELECT conninfo FROM mtm.members ORDER BY id <> %d, state <> 'active'",
-													id ? atoi(id) : 0));
+	const char *sql = text_format("SELECT conninfo FROM mtm.members ORDER BY id <> %d, state <> 'active'",
+								  id ? atoi(id) : 0);
+	/* Before the promotion, the standby may have SQL objects that lack the table. */
+	const char *link = connection_value(p->conn, sql, 0, STANDBY_ANSWER_MS);
 
 	return link ? text_format("%s host=%s port=%s", conninfo_omit(link, address), conninfo_value(PQhost(p->conn)), PQport(p->conn)) : NULL;
 }
@@ -119,6 +122,8 @@ check_logins(const struct invocation *inv, const struct standby *s, const char *
 		return fail(MTM_EXIT_CONNECT, "could not log in at --host: %s", error);
 	if (!server_is_local(p.conn, s->dir))
 		rc = fail(MTM_EXIT_CONFIG, "--host %s does not lead to the server in %s", PQhost(p.conn), s->dir);
+	else if (release_require_files(&(struct server) {p.conn, "the standby"}) != MTM_EXIT_OK)
+		rc = MTM_EXIT_CONFIG;
 	else if (standby_state(p.conn, "settings") != NULL && connection_value(p.conn, check_rules_sql, 0, STANDBY_ANSWER_MS) == NULL &&
 			 *PQerrorMessage(p.conn) != '\0')
 		rc = fail(MTM_EXIT_CONFIG, "the cluster's access rules do not suit this server: %s", PQerrorMessage(p.conn));

@@ -13,6 +13,7 @@
 #include "../base/escape.h"
 #include "../server/connection.h"
 #include "../server/databases.h"
+#include "../server/release.h"
 #include "../standby/standby.h"
 
 #define SCAN_MS		3600000		/* for reading all tables */
@@ -65,7 +66,7 @@ disable_subscriptions(const struct server *home)
 enum mtm_exit
 successor_prepare(const struct server *home)
 {
-	if (disable_subscriptions(home) != MTM_EXIT_OK)
+	if (release_update_copy(home) != MTM_EXIT_OK || disable_subscriptions(home) != MTM_EXIT_OK)
 		return MTM_EXIT_CONFIG;
 	if (standby_state(home->conn, "members") == NULL)
 		return MTM_EXIT_OK;
@@ -87,6 +88,9 @@ successor_create_asynchronous(const struct server *home, const char *conninfo)
 	};
 	enum mtm_exit rc = server_prepare(home);
 
+	/* An earlier release of mtm may have done the steps before this one. */
+	if (rc == MTM_EXIT_OK)
+		rc = release_update_copy(home);
 	if (rc == MTM_EXIT_OK && former != NULL)
 		rc = record_ancestor(home, former);
 	for (const char **sql = statements; *sql != NULL && rc == MTM_EXIT_OK; sql++)

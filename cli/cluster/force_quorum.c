@@ -16,6 +16,7 @@
 #include "../base/text.h"
 #include "../server/cluster_view.h"
 #include "../server/connection.h"
+#include "../server/release.h"
 #include "../status/unreplicated.h"
 #include "run.h"
 
@@ -81,7 +82,7 @@ print_members(PGconn *conn, const char **lost, const char **unclear)
 }
 
 static enum mtm_exit
-force(const struct invocation *inv, PGconn *conn)
+force(const struct invocation *inv, PGconn *conn, int timeout_ms)
 {
 	const char *forced = option_overrides(inv, OPT_ASSUME_DOWN) ? "true" : "false";
 	const char *lost;
@@ -114,7 +115,15 @@ force(const struct invocation *inv, PGconn *conn)
 	result = connection_query(conn, "SELECT mtm.force_quorum($1::bool)", 1, &forced, DO_TIMEOUT_MS);
 	if (PQresultStatus(result) == PGRES_TUPLES_OK)
 	{
-		progress("the survivors now form cluster %s and accept writes", PQgetvalue(result, 0, 0));
+		const struct release_check release = release_check(conn, timeout_ms);
+
+		progress("the survivors now form cluster %s%s", PQgetvalue(result, 0, 0),
+				 release.verdict == RELEASE_SUPPORTED ? " and accept writes" : "");
+		if (release.verdict != RELEASE_SUPPORTED)
+		{
+			warning("%s", release.text);
+			hint("%s", release.remedy);
+		}
 		hint("Replace the lost nodes with \"mtm node rebuild\" on their machines, or with \"mtm node add\". "
 			 "Under \"mtm node run\", start them with empty volumes.");
 	}
@@ -139,7 +148,7 @@ run_cluster_force_quorum(const struct invocation *inv)
 
 	if (conn == NULL)
 		return rc;
-	rc = force(inv, conn);
+	rc = force(inv, conn, timeout_ms);
 	PQfinish(conn);
 	return rc;
 }

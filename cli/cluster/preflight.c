@@ -18,6 +18,7 @@
 #include "../base/clock.h"
 #include "../base/text.h"
 #include "../server/connection.h"
+#include "../server/release.h"
 #include "../server/server_processes.h"
 
 #define OLDEST_VERSION_NUM	150000
@@ -220,23 +221,27 @@ judge_safety(struct creation *c, struct member *m, const char *name)
 		m->changes[m->nchanges++] = (struct setting_change) {name, "on"};
 }
 
+static void
+judge_release(struct creation *c, const struct member *m)
+{
+	const char *version = release_old_files(m->s.conn);
+
+	if (version != NULL)
+		note(c, m, "release", version, MTM_MINIMUM_VERSION " or later", BY_HAND,
+			 "install multimaster " MTM_VERSION ", and restart the server");
+	else if (m->db != NULL && (version = release_old_objects(m->db)) != NULL)
+		note(c, m, "extension", version, MTM_MINIMUM_VERSION " or later", MEND, "ALTER EXTENSION multimaster UPDATE");
+}
+
 /*
  * Plans the settings of a standard cluster.  STANDARD_SETTING must be set before the restart, because
  * the default of multimaster.failover_slots depends on it.
  */
 static void
-judge_standard(struct creation *c, struct member *m, bool loaded)
+judge_standard(struct creation *c, struct member *m)
 {
-	const char *old = server_value(&m->s, "SELECT default_version FROM pg_available_extensions"
-								   " WHERE name = 'multimaster' AND default_version ~ '^1[.][0-7]$'");
 	int			first = m->nchanges;
 
-	if (old != NULL || (loaded && server_value(&m->s, "SELECT current_setting('" STANDARD_SETTING "', true)") == NULL))
-	{
-		note(c, m, "release", old ? old : "an older one is running", "1.8 or later", BY_HAND,
-			 "upgrade multimaster and restart the server, or omit --standard");
-		return;
-	}
 	m->nchanges += standard_endpoint(&m->s, &m->changes[m->nchanges]);
 	if (!cluster_is_standard(m->s.conn))
 		m->changes[m->nchanges++] = (struct setting_change) {STANDARD_SETTING, "on"};
@@ -276,7 +281,7 @@ judge_settings(struct creation *c, struct member *m)
 				  text_format("%d or more", least), text_format("%d", least));
 	judge_number(c, m, "superuser_reserved_connections", c->nodes > 3 ? c->nodes : 3, c->nodes > 3 ? c->nodes : 3);
 	if (c->choices.standard)
-		judge_standard(c, m, loaded);
+		judge_standard(c, m);
 }
 
 /* ---- role and pg_hba.conf ---- */
@@ -411,14 +416,10 @@ judge_other_database(struct creation *c, struct member *m, const char *name)
 static void
 judge_other_databases(struct creation *c, struct member *m)
 {
-	const char *old = server_value(&m->s, "SELECT default_version FROM pg_available_extensions"
-								   " WHERE name = 'multimaster' AND default_version ~ '^1[.][0-6]$'");
 	const char *params[] = {c->database, c->choices.all_databases ? NULL : c->inherited};
 	PGresult   *names = connection_query(m->s.conn, "SELECT datname FROM pg_database WHERE datname NOT IN ($1, 'template0')"
 										 " AND ($2::text[] IS NULL OR datallowconn AND datname = ANY (($2::text[])[2:])) ORDER BY 1", 2, params, ANSWER_MS);
 
-	if (old != NULL)
-		note(c, m, "release", old, "1.7 or later", BY_HAND, "upgrade multimaster, or omit --all-databases");
 	if (PQresultStatus(names) != PGRES_TUPLES_OK)
 		note(c, m, "databases", result_error(names, m->s.conn), "can be listed", BY_HAND, "remove the cause");
 	for (int row = 0; row < PQntuples(names); row++)
@@ -779,6 +780,7 @@ preflight(struct creation *c)
 				 "omit dbname from --referee, which then uses the database postgres");
 		if (m->referee || c->joined)
 			continue;
+		judge_release(c, m);
 		judge_database(c, m, m->db);
 		if (c->choices.all_databases || c->inherited != NULL)
 			judge_other_databases(c, m);

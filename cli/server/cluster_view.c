@@ -17,6 +17,7 @@
 #include "connection.h"
 #include "links.h"
 #include "conninfo.h"
+#include "release.h"
 #include "sandbox.h"
 
 #define DEFAULT_TIMEOUT_S 10
@@ -185,8 +186,11 @@ connect_named(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc)
 		}
 		return NULL;
 	}
-	*rc = MTM_EXIT_OK;
-	return conn;
+	*rc = release_require(conn, *timeout_ms, inv->command->accepts_old_objects ? RELEASE_OLD_PEER : RELEASE_SUPPORTED);
+	if (*rc == MTM_EXIT_OK)
+		return conn;
+	PQfinish(conn);
+	return NULL;
 }
 
 /* Much works in any database that has the extension, and the server refuses the rest */
@@ -241,16 +245,21 @@ worth_waiting(const char *conninfo, int timeout_ms)
 	struct node_status status;
 	const char *error;
 	PGconn	   *conn = connection_open(conninfo, timeout_ms, &error);
+	enum release_verdict release;
 	enum mtm_exit rc;
 	bool		wait;
 
 	/* It may be starting.  A refused login counts as an answer. */
 	if (conn == NULL)
 		return PQpingParams(keywords, values, 1) != PQPING_OK;
+	release = release_check(conn, timeout_ms).verdict;
 	rc = node_status_read(conn, timeout_ms, &status, &error);
-	wait = rc != MTM_EXIT_OK ? rc == MTM_EXIT_CONNECT : (status.id != 0 || status.unstarted) &&
+
+	/* Old SQL objects will be refused too, but their update needs the members, so that is worth the wait. */
+	wait = rc != MTM_EXIT_OK ? rc == MTM_EXIT_CONNECT :
+		release <= RELEASE_OLD_OBJECTS && (status.id != 0 || status.unstarted) &&
 		(strcmp(status.state, "online") != 0 || status.online != status.configured || status.joining != 0 ||
-		 links_incomplete(conn, timeout_ms, &status) != 0);
+		 (release == RELEASE_SUPPORTED && links_incomplete(conn, timeout_ms, &status) != 0));
 	PQfinish(conn);
 	return wait;
 }

@@ -40,7 +40,7 @@ struct cluster_view
 	struct cluster_node node[MAX_NODE_ID];
 };
 
-/* Connects as -d or --sandbox says.  *rc tells why not when NULL is returned. */
+/* Connects as -d or --sandbox says, and refuses a release that is too old.  *rc tells why not when NULL is returned. */
 extern PGconn *connect_named(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc);
 /* The same, but moves on from any replicated database to the home */
 extern PGconn *connect_option(const struct invocation *inv, int *timeout_ms, enum mtm_exit *rc);

@@ -18,6 +18,7 @@
 #include "../base/text.h"
 #include "../server/conf_text.h"
 #include "../server/connection.h"
+#include "../server/release.h"
 #include "../server/conninfo.h"
 #include "../server/databases.h"
 #include "../server/node_status.h"
@@ -351,6 +352,8 @@ primary_open(const struct invocation *inv, struct standby *s, struct primary *p)
 	p->host = text_copy(PQhost(p->conn));
 	p->port = text_copy(PQport(p->conn));
 	rc = server_allow_writes(&(struct server) {p->conn, "the primary"});
+	if (rc == MTM_EXIT_OK)
+		rc = release_require(p->conn, STANDBY_ANSWER_MS, RELEASE_SUPPORTED);
 	if (rc == MTM_EXIT_OK)
 		rc = read_facts(p);
 	if (rc != MTM_EXIT_OK)

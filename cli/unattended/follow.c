@@ -7,6 +7,9 @@
  * is therefore done by a process beside the final server, which retries until nothing
  * is left to do.  A node only ever changes its own address, so an outdated peer list is harmless.
  *
+ * SQL objects older than the minimum release are updated in the same way, because the node refuses writes until
+ * then, and a new image starts without an administrator.
+ *
  * The process then stays.  It reloads the server when a file of its configuration changes, and
  * shuts it down if it is too far behind, so that the next start can refill it.
  *
@@ -232,6 +235,17 @@ complete_join(const struct follower *f, int peer)
 	PQfinish(conn);
 }
 
+/* Fails until all members run a release that has the new objects */
+static bool
+update_extension(const struct server *own)
+{
+	const char *error = release_update_node(own->conn);
+
+	if (error != NULL)
+		warning("could not update the extension, will retry: %s", error);
+	return error == NULL;
+}
+
 /* Returns true when nothing is left to do */
 static bool
 follow_once(struct follower *f, const struct server *own)
@@ -253,8 +267,11 @@ follow_once(struct follower *f, const struct server *own)
 	for (int i = 0; i < f->r.npeers; i++)
 		if (i != f->r.self)
 			all_know &= announce_address(f, i);
-	settled = announce_address(f, f->r.self) && online && peer_record_address(&f->r, own, f->id);
-	return online && password_follow(&f->r) && settled && (all_know || node_matches(f, own->conn, "mtm.ping()"));
+	settled = announce_address(f, f->r.self);
+	if (!online || !update_extension(own))
+		return false;
+	settled = settled && peer_record_address(&f->r, own, f->id);
+	return password_follow(&f->r) && settled && (all_know || node_matches(f, own->conn, "mtm.ping()"));
 }
 
 /* is_late: the server has had time to start */

@@ -190,6 +190,13 @@ peer_drop_predecessor(const struct node_run *r, int peer)
 
 	if (s.conn == NULL)
 		return fail(MTM_EXIT_CONNECT, "could not connect to %s: %s", s.who, error);
+
+	/* An old library would not let us join.  Old SQL objects cannot be updated while a lost member is listed. */
+	if (release_require(s.conn, PEER_ANSWER_MS, RELEASE_OLD_OBJECTS) != MTM_EXIT_OK)
+	{
+		PQfinish(s.conn);
+		return MTM_EXIT_CONFIG;
+	}
 	members = connection_query(s.conn, "SELECT id, conninfo, state FROM mtm.nodes()", 0, NULL, PEER_ANSWER_MS);
 	if (PQresultStatus(members) != PGRES_TUPLES_OK)
 		rc = fail(MTM_EXIT_CONNECT, "could not read the member list from %s: %s", s.who, result_error(members, s.conn));

@@ -286,6 +286,23 @@ run_init_scripts(const struct node_run *r, const char *completed)
 	return rc;
 }
 
+/* For a volume on which an earlier release created the cluster, but did not finish its setup */
+[[nodiscard]] static enum mtm_exit
+update_stored_cluster(const struct node_run *r)
+{
+	const char *error;
+	PGconn	   *conn = peer_connect(r, r->self, r->database, &error);
+
+	error = NULL;
+	if (conn != NULL && release_check(conn, PEER_ANSWER_MS).verdict == RELEASE_OLD_OBJECTS)
+	{
+		(void) connection_wait(conn, "SELECT nullif(status, 'online') FROM mtm.status()", r->timeout_s * 1000);
+		error = release_update_node(conn);
+	}
+	PQfinish(conn);
+	return error == NULL ? MTM_EXIT_OK : fail(MTM_EXIT_CONFIG, "could not update the extension: %s", error);
+}
+
 enum mtm_exit
 setup_create_cluster(const struct node_run *r)
 {
@@ -305,6 +322,8 @@ setup_create_cluster(const struct node_run *r)
 
 	/* Health checks use the socket or the endpoint, and must not mistake this server for the final one. */
 	rc = standby_start(&s, "-c " CREATING_SETTING "=on -c unix_socket_directories= -c multimaster.http_port=0", SETUP_TIMEOUT_S);
+	if (rc == MTM_EXIT_OK)
+		rc = update_stored_cluster(r);
 	if (rc == MTM_EXIT_OK)
 		rc = file_write(password, r->password, 0600) ? run_subcommand(r, argv) : MTM_EXIT_CONFIG;
 	unlink(password);

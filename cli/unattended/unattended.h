@@ -23,6 +23,7 @@
 #define UNATTENDED_H
 
 #include "../server/node_status.h"
+#include "../server/release.h"
 #include "../server/standard.h"
 #include "../standby/standby.h"
 
