@@ -133,7 +133,7 @@ const struct command cluster_commands[] = {
 		"have drained stays drained, and the referee is not restarted.\n"
 		"\n"
 		"The servers restart themselves and keep their process IDs, so a superuser's\n"
-		"login is enough. Nodes of release 1.7 and earlier need --restart-command.\n"
+		"login is enough.\n"
 		"\n"
 		"The command stops at the first problem, and can be repeated. --timeout\n"
 		"limits each drain (default: 60 s) and each restart (default: 600 s). The\n"

@@ -6,6 +6,7 @@
  */
 #include "commands.h"
 
+#include "../core/base/version.h"
 #include "cluster/run.h"
 #include "proxy/run.h"
 #include "rebuild/run.h"
@@ -121,6 +122,10 @@ const struct command node_commands[] = {
 		"In a new cluster, only this command logs in as --role; replication uses the\n"
 		"role mtm_link. The files of --config-dir, and the access rules and\n"
 		"certificates that --set names, are reloaded when they change.\n"
+		"\n"
+		"SQL objects of the extension that are older than release " MTM_MINIMUM_VERSION " are updated\n"
+		"to that release as soon as all members have it, because the nodes refuse\n"
+		"writes until then. Any further update is left to the administrator.\n"
 		"\n"
 		"With --restore, a new cluster starts from a backup or a volume snapshot.\n"
 		"Without it, none is created while the backup repository has backups.\n"

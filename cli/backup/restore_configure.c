@@ -125,7 +125,7 @@ recovery_settings(const struct restore *r)
 	if (!file_write(IN_WORK(r, "fetch"),
 					text_format("source='%s' target='%s' pgbin=%s\n%s", NOTED(r, "source"), target, text_shell_word(r->s.pgbin), fetch_script), 0600))
 		return NULL;
-	/* an earlier release may have made the plan */
+	/* Stored data: the plan of an earlier release may have a time but no LSN. */
 	return text_format("restore_command = 'sh ''%s'' %%f %%p'\n%s", IN_WORK(r, "fetch"),
 					   NOTED(r, "lsn") ? text_format("recovery_target_lsn = '%s'\nrecovery_target_inclusive = off\n", NOTED(r, "lsn")) :
 					   conf_setting("recovery_target_time", target));
@@ -247,7 +247,7 @@ restore_end_isolation(const struct standby *s)
 bool
 restore_adapt(struct restore *r)
 {
-	/* release 1.8 saved the file before the isolation */
+	/* Stored data: a restore that release 1.8 began has saved the file before the isolation. */
 	const char *saved = IN_WORK(r, AUTO_CONF);
 	const char *text = file_read(path_exists(saved) ? saved : IN_DATA(r, AUTO_CONF), false);
 

@@ -38,7 +38,6 @@ struct facts
 	bool		pending;
 	bool		labeled;
 	bool		drained;		/* by the administrator */
-	bool		can_restart;	/* it has the functions of release 1.8 */
 };
 
 /* Also connects again if the node that we ask about the others has been restarted */
@@ -67,15 +66,15 @@ read_facts(struct drain *d, int id, struct facts *f)
 	const char *row = conn == NULL ? NULL :
 		connection_value(conn, "SELECT concat(status = 'online',"
 						 " EXISTS (SELECT FROM pg_settings WHERE pending_restart AND source NOT IN ('command line', 'override')),"
-						 " f ~ '" LABEL "', f ~ 'service = (?!active)' AND f !~ '" LABEL "', to_regproc('mtm.restart_node') IS NOT NULL,"
+						 " f ~ '" LABEL "', f ~ 'service = (?!active)' AND f !~ '" LABEL "',"
 						 " extract(epoch FROM pg_postmaster_start_time()))"
 						 " FROM mtm.status(), concat(pg_read_file('" SERVICE_FILE "', 0, 4096, true)) f", 0, d->view.timeout_ms);
 
 	PQfinish(conn);
 	if (row == NULL)
 		return false;
-	*f = (struct facts) {"", row[0] == 't', row[1] == 't', row[2] == 't', row[3] == 't', row[4] == 't'};
-	snprintf(f->started, sizeof(f->started), "%s", row + 5);
+	*f = (struct facts) {"", row[0] == 't', row[1] == 't', row[2] == 't', row[3] == 't'};
+	snprintf(f->started, sizeof(f->started), "%s", row + 4);
 	return true;
 }
 
@@ -119,10 +118,10 @@ check_spare(struct drain *d)
 
 /* Can d->node restart without --restart-command? */
 static enum mtm_exit
-check_in_place(struct drain *d, const struct facts *f)
+check_in_place(struct drain *d)
 {
-	const char *obstacle = "not be able to restart itself before its extension is updated to 1.8; use --restart-command";
-	enum mtm_exit rc = f->can_restart ? drain_ask(d, "SELECT mtm.restart_obstacle(true)", &obstacle) : MTM_EXIT_OK;
+	const char *obstacle;
+	enum mtm_exit rc = drain_ask(d, "SELECT mtm.restart_obstacle(true)", &obstacle);
 
 	return rc != MTM_EXIT_OK || obstacle[0] == '\0' ? rc : fail(MTM_EXIT_CONFIG, "node %d would %s", d->node->id, obstacle);
 }
@@ -294,7 +293,7 @@ make_plan(const struct invocation *inv, struct drain *d, struct plan *plan)
 			continue;
 		stopping |= 1U << node.id;
 		if ((rc = drain_check_proxies(d)) == MTM_EXIT_OK && !option_given(inv, OPT_RESTART_COMMAND))
-			rc = check_in_place(d, &f);
+			rc = check_in_place(d);
 	}
 	if (rc == MTM_EXIT_OK && stopping != 0)
 		rc = obstacles_check(&d->view, stopping, d->allow_downtime ? OBSTACLES_START : OBSTACLES_START | OBSTACLES_LOGIN | OBSTACLES_LINK);

@@ -24,7 +24,7 @@
 #include "../server/server_processes.h"
 #include "settings.h"
 
-/* Also finds out whether this role and this release can manage settings */
+/* Also finds out whether this role can manage settings */
 static enum mtm_exit
 open_cluster(const struct invocation *inv, struct cluster_view *view)
 {

@@ -51,8 +51,8 @@ settings_read_node(struct settings *all, PGconn *conn, int node, int timeout_ms)
 	const char *error;
 	PGresult   *result;
 
-	if (connection_value(conn, "SELECT to_regclass('mtm.node_config') WHERE current_setting('is_superuser')::bool", 0, timeout_ms) == NULL)
-		return "this needs a superuser, and version 1.7 of the extension";
+	if (connection_value(conn, "SELECT 1 WHERE current_setting('is_superuser')::bool", 0, timeout_ms) == NULL)
+		return "this needs a superuser";
 	result = connection_query(conn, sql, 0, NULL, timeout_ms);
 	error = PQresultStatus(result) == PGRES_TUPLES_OK ? NULL : result_error(result, conn);
 	for (int r = 0; r < PQntuples(result); r++)

@@ -11,8 +11,8 @@
  *		no checksum, but no edit is visible			replaced, with a copy
  *		anything else								needs --overwrite; with a copy
  *
- * Releases before 1.8 wrote no checksum.  In their files we notice added and changed
- * lines, but not removed ones, nor changes to a line that an option controls.
+ * Files without a checksum are stored data of releases before 1.8.  In them, first_edited_line() notices added
+ * and changed lines, but not removed ones, nor changes to a line that an option controls.
  *
  *-------------------------------------------------------------------------
  */

@@ -664,14 +664,6 @@ complete(struct refresh *r)
 }
 
 bool
-refresh_is_offered(const struct primary *p)
-{
-	const char *there = primary_value(p, "SELECT to_regprocedure('mtm.page_digests(text, bytea)') IS NOT NULL");
-
-	return there != NULL && there[0] == 't';
-}
-
-bool
 refresh_possible(const char *dir, const struct primary *p)
 {
 	uint64_t	system_id = 0;

@@ -15,9 +15,6 @@
  */
 extern bool refresh_possible(const char *dir, const struct primary *p);
 
-/* Can the source compute page digests?  That requires version 1.4 or later of the extension. */
-extern bool refresh_is_offered(const struct primary *p);
-
 /*
  * Makes the directory a base backup of the source.  Its server must be stopped.  pg_control is removed
  * first and written again only on success, so no server can start from an incomplete copy.  It is safe

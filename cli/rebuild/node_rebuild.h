@@ -27,7 +27,7 @@ struct rebuild
 	/* in rebuild.conf there */
 	const char *step;			/* NULL: it has not begun */
 	int			number;
-	const char *cluster;		/* of the source; NULL: begun before release 1.9 */
+	const char *cluster;		/* of the source */
 	const char *host;
 	const char *port;			/* NULL: the one of the node that is copied */
 	const char *options;		/* of the server's command line; NULL: there was none */

@@ -336,7 +336,7 @@ make_cluster(const struct creation *c)
 		rc = run_sql(sb, 1, sb->database, "CREATE EXTENSION", "CREATE EXTENSION multimaster", 0, NULL);
 	if (rc == MTM_EXIT_OK)
 	{
-		/* an earlier release knows one mode */
+		/* Upgrades are rehearsed in a sandbox of an old release, whose function may have no mode. */
 		bool		eventual = strcmp(c->mode, "eventual") == 0;
 
 		rc = run_sql(sb, 1, sb->database, "mtm.init_cluster()", eventual ?

@@ -16,7 +16,7 @@
 
 #define BLOCK_BEGIN "# BEGIN mtm (what \"mtm\" has set for this machine)"
 #define BLOCK_END "# END mtm"
-/* Comment that earlier releases wrote to postgresql.auto.conf */
+/* Stored data: a comment that earlier releases left in postgresql.auto.conf */
 #define OLD_MARK "# Written by \"mtm standby\""
 
 #define BLANKS " \t"

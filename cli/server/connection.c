@@ -366,7 +366,7 @@ connection_relay_to(PGconn *conn, int node, int timeout_ms)
 {
 	if (PQinstanceData(conn, pooled) == NULL && connection_leads_to(conn, node, timeout_ms))
 		return true;
-	return connection_value(conn, "SELECT to_regproc('mtm.relay_query') WHERE current_setting('is_superuser')::bool", 0, timeout_ms) != NULL &&
+	return connection_value(conn, "SELECT 1 WHERE current_setting('is_superuser')::bool", 0, timeout_ms) != NULL &&
 		PQregisterEventProc(conn, relayed, "relayed", NULL) && PQsetInstanceData(conn, relayed, strdup(text_format("%d", node))) &&
 		connection_leads_to(conn, node, timeout_ms);
 }

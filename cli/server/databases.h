@@ -29,8 +29,8 @@ struct databases
 };
 
 /*
- * Works with every release.  On a server that is not a node, the session's database counts as the
- * home; so it does if the server did not answer, and false is returned.  Prints nothing.
+ * Without the view mtm.databases, the session's database counts as the home; so it does if the server did
+ * not answer, and false is returned.  Prints nothing.
  */
 extern bool databases_read(PGconn *conn, struct databases *d, int timeout_ms);
 extern bool databases_current_is_local(const struct databases *d);

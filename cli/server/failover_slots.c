@@ -17,6 +17,7 @@
 bool
 failover_slots_are_on(PGconn *conn)
 {
+	/* The session may be in a local database without the extension. */
 	return connection_value(conn, "SELECT 1 WHERE current_setting('multimaster.failover_slots', true) = 'on'"
 							" AND to_regclass('mtm.slots') IS NOT NULL", 0, ANSWER_MS) != NULL;
 }

@@ -211,7 +211,7 @@ archive_before_promotion(const struct standby *s, PGconn *conn, bool source_goes
 		}
 		return MTM_EXIT_OK;
 	}
-	/* releases before 1.6 left the source's settings on a standby */
+	/* Stored data: a standby that a release before 1.6 created has the source's settings. */
 	if (!s->own_archive && source_goes_on)
 		return suspend(s, conn);
 	progress("after promotion it will archive its WAL using %s",

@@ -141,25 +141,10 @@ standby_conf_write(const struct standby *s)
 	return file_write(conf_path(s), text, 0600) ? MTM_EXIT_OK : MTM_EXIT_CONFIG;
 }
 
-/* NULL: no such line */
-static const char *
-conf_value(const char *text, const char *key)
-{
-	size_t		len = strlen(key);
-
-	for (const char *line = text; line != NULL && *line != '\0'; line = strchr(line, '\n'))
-	{
-		line += strspn(line, "\n");
-		if (strncmp(line, key, len) == 0 && strncmp(line + len, " = ", 3) == 0)
-			return text_format("%.*s", (int) strcspn(line + len + 3, "\n"), line + len + 3);
-	}
-	return NULL;
-}
-
 static bool
 conf_on(const char *text, const char *key)
 {
-	const char *value = conf_value(text, key);
+	const char *value = text_line_value(text, key);
 
 	return value != NULL && strcmp(value, "on") == 0;
 }
@@ -177,22 +162,22 @@ standby_conf_read(struct standby *s, bool *found)
 	text = file_read(conf_path(s), false);
 	if (text == NULL)
 		return MTM_EXIT_CONFIG;
-	version = conf_value(text, "version");
-	port = conf_value(text, "port");
-	s->name = conf_value(text, "name");
-	s->listen = conf_value(text, "listen");
-	s->node_host = conf_value(text, "node_host");
-	s->pgbin = conf_value(text, "pgbin");
-	s->primary = conf_value(text, "primary");
-	s->address = conf_value(text, "address");
-	s->archive = conf_value(text, "archive");
+	version = text_line_value(text, "version");
+	port = text_line_value(text, "port");
+	s->name = text_line_value(text, "name");
+	s->listen = text_line_value(text, "listen");
+	s->node_host = text_line_value(text, "node_host");
+	s->pgbin = text_line_value(text, "pgbin");
+	s->primary = text_line_value(text, "primary");
+	s->address = text_line_value(text, "address");
+	s->archive = text_line_value(text, "archive");
 	s->own_archive = conf_on(text, "own_archive");
-	s->cert = conf_value(text, "cert");
-	s->key = conf_value(text, "key");
-	s->debian = conf_value(text, "debian");
-	s->system_id = conf_value(text, "system_id");
-	s->history = conf_value(text, "history");
-	s->former = conf_value(text, "former");
+	s->cert = text_line_value(text, "cert");
+	s->key = text_line_value(text, "key");
+	s->debian = text_line_value(text, "debian");
+	s->system_id = text_line_value(text, "system_id");
+	s->history = text_line_value(text, "history");
+	s->former = text_line_value(text, "former");
 	s->tls = conf_on(text, "tls");
 	s->slot = conf_on(text, "slot");
 	s->sync = conf_on(text, "sync");

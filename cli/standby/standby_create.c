@@ -95,7 +95,7 @@ standby_copy_was_replaced(const struct standby *s)
 	if (path_exists(text_format("%s/PG_VERSION", s->dir)) && !path_exists(text_format("%s/backup_label", s->dir)) &&
 		!path_exists(text_format("%s/standby.signal", s->dir)))
 		return true;
-	/* releases before 1.6 recorded no label */
+	/* Stored data: a copy that a release before 1.6 began has no label. */
 	if (line == NULL)
 		return false;
 	if (label != NULL)

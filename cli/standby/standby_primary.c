@@ -408,9 +408,8 @@ primary_is_busy(const struct primary *p)
 PGresult *
 primary_add_node(const struct primary *p, const char *conninfo, bool will_restart)
 {
-	bool		as_learner = will_restart && connection_value(p->conn, "SELECT to_regproc('mtm.add_learner')", 0, STANDBY_ANSWER_MS) != NULL;
-	PGresult   *result = connection_query(p->conn, as_learner ? "SELECT mtm.add_learner($1)" : "SELECT mtm.add_node($1)",
-										  1, &conninfo, JOIN_TIMEOUT_MS);
+	const char *sql = will_restart ? "SELECT mtm.add_learner($1)" : "SELECT mtm.add_node($1)";
+	PGresult   *result = connection_query(p->conn, sql, 1, &conninfo, JOIN_TIMEOUT_MS);
 
 	if (!primary_is_busy(p))
 		return result;

@@ -3,7 +3,7 @@
  * standby_registry.c
  *		The cluster's record of a standby, and mtm standby forget.
  *
- * The record is a setting of the standby's role, which every release replicates.  It names the source
+ * The record is a setting of the standby's role, which the cluster replicates.  It names the source
  * and its WAL history, as explained in the extension's admin/setup_check/standbys.h.
  *
  *-------------------------------------------------------------------------
@@ -82,9 +82,7 @@ standby_record(const struct standby *s, const struct primary *p)
 		return s->history ? MTM_EXIT_CONFIG : MTM_EXIT_OK;
 	rc = primary_execute(p, text_format("ALTER ROLE %s SET mtm.standby = %s", sql_name(p, s->name),
 										sql_literal(p, text_format("%s %d %s %s", cluster, p->node_id, s->history, delay))));
-	if (rc == MTM_EXIT_OK && primary_value(p, "SELECT to_regproc('mtm.watch_standbys')") != NULL)
-		rc = primary_execute(p, "SELECT mtm.watch_standbys()");
-	return rc;
+	return rc == MTM_EXIT_OK ? primary_execute(p, "SELECT mtm.watch_standbys()") : rc;
 }
 
 enum mtm_exit

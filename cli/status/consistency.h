@@ -16,7 +16,7 @@
 
 struct consistency
 {
-	const char *level;			/* NULL: asynchronous, or a release before 1.6 */
+	const char *level;			/* NULL: asynchronous */
 	bool		standard;		/* a node is marked as standard */
 	uint32_t	users[CONSISTENCY_FEATURES];	/* bit N: node N has used the feature */
 	bool		node_scope[CONSISTENCY_FEATURES];	/* some use was not cluster-wide */

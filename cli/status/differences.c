@@ -72,7 +72,7 @@ differences_read(PGconn *conn, int timeout_ms, struct cluster_state *state)
 void
 differences_print(FILE *out, const struct cluster_state *state)
 {
-	if (state->findings == NULL || state->n < 2)
+	if (state->n < 2)
 		return;
 	if (state->last_equal != NULL)
 		fprintf(out, "The nodes were last found equal at %s.\n", printable(state->last_equal));
@@ -83,8 +83,6 @@ differences_print(FILE *out, const struct cluster_state *state)
 void
 differences_print_json(FILE *out, const struct cluster_state *state)
 {
-	if (state->findings == NULL)
-		return;
 	fputs(",\n \"last_equal\": ", out);
 	if (state->last_equal != NULL)
 		json_print_string(out, state->last_equal);

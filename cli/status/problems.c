@@ -47,12 +47,6 @@ problem_add_connection(struct problems *list, int node, bool refused, const char
 		problem_add(list, "cannot_connect", severity, node, text, "Check the address, the server and the network from this machine.");
 }
 
-bool
-problems_available(PGconn *conn, int timeout_ms)
-{
-	return connection_value(conn, "SELECT to_regproc('mtm.problems')", 0, timeout_ms) != NULL;
-}
-
 static const char *
 command(const struct problems *list, PGconn *conn, const PGresult *result, int row, int column)
 {
@@ -130,7 +124,7 @@ problems_read_relayed(struct problems *list, PGconn *conn, int timeout_ms, int n
 	const char *source = text_format("json_to_recordset(mtm.relay_problems(%d)) AS (node int, code text, severity text, text text,"
 									 " remedy text, if_lost text, to_replace text, local bool)", node);
 
-	return connection_value(conn, "SELECT to_regproc('mtm.relay_problems') WHERE pg_has_role('pg_monitor', 'USAGE')"
+	return connection_value(conn, "SELECT 1 WHERE pg_has_role('pg_monitor', 'USAGE')"
 							" AND NOT current_setting('is_superuser')::bool", 0, timeout_ms) != NULL &&
 		read_from(list, conn, timeout_ms, source, "local AND code <> 'isolated'") == NULL;
 }

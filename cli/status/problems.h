@@ -52,9 +52,6 @@ extern struct problem *problem_add(struct problems *list, const char *code, enum
 /* For a node that we could not query; node 0 is the one that was asked first */
 extern void problem_add_connection(struct problems *list, int node, bool refused, const char *text);
 
-/* Does the node have mtm.problems()?  If not, see legacy.c. */
-extern bool problems_available(PGconn *conn, int timeout_ms);
-
 /*
  * Adds the rows of mtm.problems() that meet an SQL condition.  Returns an error message or NULL.
  * A node's own account of its outage replaces what the list says about that.

@@ -5,7 +5,7 @@
  *
  * A node is not a member while it is rebuilt, so the others look like a complete
  * cluster.  The record is a custom setting of the database, with the node ID in its
- * name and the address as its value.  Every release replicates such settings, and any
+ * name and the address as its value.  The cluster replicates such settings, and any
  * role can read them.  A record is obsolete once its ID belongs to a voter again.
  * The extension reads the records too, in admin/setup_check/rebuilds.c.
  *

@@ -7,8 +7,8 @@
  * A node that restarts with an outdated configuration therefore cannot undo a rotation.
  *
  * The nodes connect to each other as LINK_ROLE, with a generated password, so a rotation
- * does not lock out one that is down.  Clusters that were created by release 1.6 or by
- * "mtm cluster create" are switched to that role at their first rotation.
+ * does not lock out one that is down.  The stored volumes of release 1.6, and clusters made by
+ * "mtm cluster create", are switched to that role at their first rotation.
  *
  *-------------------------------------------------------------------------
  */

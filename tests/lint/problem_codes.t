@@ -27,8 +27,8 @@ for my $file (glob "$top/ext/multimaster/src/admin/diagnosis/*.c $top/cli/*/*.c"
 		my ($argument, $severity) = ($1, $2);
 		my ($code) = $argument =~ /^"(\w+)"$/;
 
-		# Only mtm may compute a code: it passes on those of the nodes, or derives them for old nodes.
-		push @wrong, "$file: $argument is not a literal" if !defined $code && $file !~ m{/cli/status/(?:problems|legacy)\.c$};
+		# Only mtm may compute a code: it passes on those of the nodes.
+		push @wrong, "$file: $argument is not a literal" if !defined $code && $file !~ m{/cli/status/problems\.c$};
 		next if !defined $code;
 		$reported{$code} = 1;
 		push @wrong, "$code has severity \L$severity" if defined $severity && lc $severity ne ($documented{$code} // lc $severity);

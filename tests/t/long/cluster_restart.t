@@ -3,11 +3,10 @@ use strict;
 use warnings;
 
 use FindBin;
-use lib "$FindBin::Bin/..", "$FindBin::Bin/../../upgrade";
+use lib "$FindBin::Bin/..";
 
 use IO::Socket::UNIX;
 use MtmCluster;
-use MtmRelease qw(why_not);
 use MtmServer qw(as_server_user pg_program short_tempdir);
 use Test::More;
 
@@ -109,18 +108,6 @@ like(($c->mtm(qw(cluster restart)))[1], qr/no majority/, 'it refuses if no node 
 $c->start(3);
 $c->wait_online;
 $c->destroy;
-
-SKIP:
-{
-	skip why_not(), 4 if why_not();
-	$c = MtmRelease->of('1.7')->cluster;
-	restart(2, qr/use --restart-command/);
-	my $pg_ctl = $c->query(1, "SELECT setting FROM pg_config WHERE name = 'BINDIR'") . '/pg_ctl';
-	my $data = $c->data_directory(1) =~ s/node1/node%n/r;
-	like(restart(0, qr/Restarted/, '--restart-command', join ' ', as_server_user($pg_ctl, 'restart', '-D', $data, '-l', "$data/start.log")), qr/^\d \d \d$/, 'release 1.7');
-	is(services(), 'active active active', 'its nodes are in service again');
-	$c->destroy;
-}
 
 # One node with a relative directory and a logging collector, under a supervisor that listens as systemd does
 $c = MtmCluster->new(nodes => 2, in_home => 1, set => ['logging_collector=on']);

@@ -8,7 +8,7 @@ use lib $FindBin::Bin, "$FindBin::Bin/..";
 use Encode ();
 use File::Copy qw(copy);
 use MtmCluster qw($TIMEOUT poll_until run_program);
-use MtmCommand qw(mtm_is psql_ok);
+use MtmCommand qw(mtm_is);
 use MtmDamage qw(lose_rows);
 use Scenarios;
 use Test::More;
@@ -165,13 +165,6 @@ subtest 'odd names and values' => sub {
 	is_deeply([ @$row{qw(name odd_nodes values)} ],
 		[ qq{public."$odd"}, [2], { 1 => { v => 'plain' }, 2 => { v => qq{"\t\e[31m\x{9b}\x{202e}\x{e9}} }, 3 => { v => 'plain' } } ],
 		'JSON preserves names and values');
-};
-
-subtest 'old SQL objects' => sub {
-	my $server = MtmServer->new(conf => [ "shared_preload_libraries = 'multimaster'", 'fsync = off' ]);
-	my $uri = $server->uri;
-	psql_ok($uri, q{CREATE EXTENSION multimaster VERSION '1.5'}, "SELECT mtm.create_cluster('one', \$\$$uri\$\$)");
-	mtm_is("@$_", 2, qr/requires version 1.6 .* has version 1.5.*ALTER EXTENSION/s, @$_, '-d', $uri) for [qw(cluster verify)], [qw(node resume 1)];
 };
 
 done_testing();
