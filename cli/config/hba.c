@@ -33,7 +33,8 @@ open_for_rules(const struct invocation *inv, struct cluster_view *view)
 {
 	enum mtm_exit rc = cluster_open(inv, view);
 
-	if (rc == MTM_EXIT_OK && !connection_value(view->conn, "SELECT 1 WHERE current_setting('is_superuser')::bool", 0, view->timeout_ms))
+	if (rc == MTM_EXIT_OK &&
+		!connection_value(view->conn, "SELECT 1 WHERE current_setting('is_superuser')::bool", 0, view->timeout_ms))
 		return fail(MTM_EXIT_CONFIG, "managing the access rules needs a superuser");
 	return rc;
 }
@@ -295,10 +296,8 @@ enum mtm_exit
 run_config_hba_restore(const struct invocation *inv)
 {
 	struct cluster_view view;
-	enum mtm_exit rc = cluster_open(inv, &view);
+	enum mtm_exit rc = open_for_rules(inv, &view);
 
-	if (rc == MTM_EXIT_OK && !connection_value(view.conn, "SELECT 1 WHERE current_setting('is_superuser')::bool", 0, view.timeout_ms))
-		rc = fail(MTM_EXIT_CONFIG, "restoring the access rules needs a superuser");
 	if (rc != MTM_EXIT_OK)
 	{
 		cluster_close(&view);
