@@ -99,7 +99,15 @@ for ([ '1.0', 'relaxed' ], [ '1.2', 'relaxed' ], [ '1.8', 'standard' ])
 
 	# ---- a stopped upgrade ----
 
-	$new->start($c);
+	$new->start($c, $_) for 1, 2;
+	if ($v eq '1.8')
+	{
+		run_as_server("$old->{bin}/pg_ctl", qw(start -s -w -D), "$c->{dir}/node3", '-l', "$top/forgotten.log");
+		mtm_is('a node was not upgraded', 2, qr/node 3 runs multimaster 1\.8/, qw(status --wait -d), $c->uri(1));
+		$c->stop(3);
+	}
+	$new->start($c, 3);
+	$c->wait_online;
 	my $update = qr/has version \Q$v\E.*in database "$home" on any one node: (ALTER EXTENSION multimaster UPDATE);/s;
 	mtm_is("$v objects: @$_", 2, $update, @$_, '-d', $c->uri(2))
 		for [qw(status --wait --timeout 3600)], [qw(cluster verify)], [qw(cluster uri)];
