@@ -1,5 +1,5 @@
 # mtm refuses a library or SQL objects older than the minimum release, with the remedy.  What cannot wait for the
-# update still works with old objects: forcing a quorum, promoting a standby, and starting a container's volume.
+# update still works with old objects: forcing a quorum, promoting or restoring a copy, and starting a container's volume.
 
 use strict;
 use warnings;
@@ -96,6 +96,15 @@ for ([ '1.0', 'relaxed' ], [ '1.2', 'relaxed' ], [ '1.8', 'standard' ])
 		ok(psql_ok($uri->($name), $rows) eq in_order(@acknowledged, @ids), "$v, $name: has the acknowledged rows, and takes more");
 		run_as_server("$new->{bin}/pg_ctl", qw(stop -s -m fast -D), "$top/$name$v");
 	}
+
+	# ---- a snapshot with old objects, which takes the steps of a restored backup ----
+
+	run_as_server('cp', '-a', "$c->{dir}/node1", "$top/clone$v");
+	mtm_is("$v: a clone", 0, qr/updated the extension.*clone is a new cluster/s,
+		qw(cluster clone --yes --host 127.0.0.1 --dir), "$top/clone$v", '--port', $port{plain}, '--pgbin', $new->{bin});
+	my $added = psql_ok($uri->('plain'), 'INSERT INTO t DEFAULT VALUES RETURNING id');
+	is(psql_ok($uri->('plain'), $rows), in_order(@acknowledged, $added), "$v, clone: has the acknowledged rows, and takes more");
+	run_as_server("$new->{bin}/pg_ctl", qw(stop -s -m fast -D), "$top/clone$v");
 
 	# ---- a stopped upgrade ----
 
