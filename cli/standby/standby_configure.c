@@ -677,7 +677,6 @@ standby_offer_unit(const struct standby *s)
 {
 	const struct passwd *pw = getpwuid(geteuid());
 	const char *unit = text_format("%s.service", lasting_name(s));
-	const char *alias = text_format("%s/%s.service", s->side, s->name);
 	const char *path = text_format("%s/%s", s->side, unit);
 	const char *text = text_format("[Unit]\n"
 								   "Description=PostgreSQL server in %s\n"
@@ -707,8 +706,7 @@ standby_offer_unit(const struct standby *s)
 	 */
 	if (strcmp(s->conf, s->dir) != 0 || access(path, F_OK) == 0 || path_exists(text_format("%s.run", s->dir)))
 		return MTM_EXIT_OK;
-	/* Also write the unit under the standby's name, where scripts written for release 1.6 expect it. */
-	if (!file_write(path, text, 0644) || (!path_exists(alias) && !file_write(alias, text, 0644)))
+	if (!file_write(path, text, 0644))
 		return MTM_EXIT_CONFIG;
 	progress("to start the server at boot, run as root: cp %s /etc/systemd/system/ && systemctl enable %s",
 			 text_shell_word(path), unit);

@@ -130,7 +130,7 @@ done
 mtm sandbox create /srv/box --quiet
 mtm node add --from "$(mtm sandbox uri /srv/box 1)" --dir /srv/four --host 127.0.0.1 --port 5444 >/tmp/said 2>&1 ||
 	{ cat /tmp/said >&2; fail "no copy of a sandbox's node"; }
-unit=standby_four.service
+unit=mtm_four.service
 cp "/srv/four.mtm/$unit" /etc/systemd/system/
 said=$(systemd-analyze verify --man=no "/etc/systemd/system/$unit" 2>&1) && [ -z "$said" ] || fail "systemd-analyze: $said"
 reboot "$unit"

@@ -120,7 +120,7 @@ $c->wait_online;
 like(mtm_ok('without an obstacle', @add, '--host', '127.0.0.1'), qr/earlier attempt.*node \d is online/s, 'it tidies up, and becomes a node');
 is($c->query(1, $set), '', 'the limit is gone with the slot');
 unlike(slurp("$dir/postgresql.auto.conf"), qr/max_slot_wal_keep_size/, 'and did not come along');
-ok(-e "$dir.mtm/standby_c_new.service", 'a unit for the system is there');
+ok(-e "$dir.mtm/mtm_c_new.service", 'a unit for the system is there');
 
 # The final comparison needs the servers.
 done_testing();
