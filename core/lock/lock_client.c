@@ -8,7 +8,8 @@
  *
  * C1. A flush sends the queue before RETURN, SYNCED and POLLED, each of which says that the leader
  *	   now knows everything that happened before.
- * C2. Covers and grants that are not yet held belong to one stream.  Held locks and the lease outlast it.
+ * C2. Covers and grants that are not yet held belong to one stream.  Held locks and the lease outlast it,
+ *	   except for those on hot rows (M11).
  *
  *-------------------------------------------------------------------------
  */
@@ -33,7 +34,11 @@ enum slot_use
 struct slot
 {
 	struct lock_claim claim;
-	uint64_t	keep;			/* lock_keep() */
+	union
+	{
+		uint64_t	keep;		/* lock_keep() */
+		uint64_t	expires_ms; /* of a granted claim on a hot row */
+	};
 	uint32_t	generation;
 	lock_handle prev;			/* in the owner's list */
 	lock_handle next;			/* the same, or in the free list */
@@ -89,6 +94,7 @@ struct lock_client
 	uint64_t	lease_until_ms; /* 0: there is none */
 	uint64_t	lease_young_ms; /* until then, enough of it is left to outlast an election */
 	uint64_t	sweep_due_ms;
+	uint64_t	expiry_due_ms;	/* no claim expires before */
 	uint32_t	n_leased;		/* claims */
 
 	unsigned	n_owners;
@@ -129,6 +135,12 @@ lock_client_init(void *memory, unsigned n_owners, size_t claim_bytes)
 }
 
 /* ---- slots ---- */
+
+static bool
+is_hot(const struct slot *s)
+{
+	return s->claim.space == LOCK_SPACE_HOT_ROWS;
+}
 
 static struct owner *
 list_of(struct lock_client *c, const struct slot *s)
@@ -245,7 +257,9 @@ close_stream(struct lock_client *c)
 	FOR_EACH_CLAIM(c, h)
 	{
 		c->slot[h].told = false;
-		if (c->slot[h].claim.state == LOCK_GRANTED && !lock_mistake("grant-outlives-term"))
+		if (is_hot(&c->slot[h]))
+			c->slot[h].claim.state = LOCK_EXPIRED;
+		else if (c->slot[h].claim.state == LOCK_GRANTED && !lock_mistake("grant-outlives-term"))
 			c->slot[h].claim.state = LOCK_WAITING;
 	}
 	c->urgent = true;
@@ -334,7 +348,8 @@ take_cover(struct lock_client *c, const struct wire_lock *r)
 {
 	struct cover *cover = find_cover(c, r->space, true);
 
-	if (cover == NULL)
+	/* a leader of release 1.9 offers covers on hot rows too, but no proposal would recall them */
+	if (cover == NULL || r->space == LOCK_SPACE_HOT_ROWS)
 		queue_return(c, r->space, r->ticket);
 	else
 		*cover = (struct cover) {r->ticket, r->space, r->value, r->mode, true, (r->flags & LOCK_BULK) != 0, r->owner, c->stream.incoming};
@@ -353,6 +368,40 @@ sweep_covers(struct lock_client *c, uint64_t now_ms)
 			return_cover(c, cover);
 		cover->used = false;
 	}
+}
+
+/* ---- hot rows (M11) ---- */
+
+static void
+expire_claims(struct lock_client *c, uint64_t now_ms)
+{
+	if (now_ms < c->expiry_due_ms)
+		return;
+	c->expiry_due_ms = UINT64_MAX;
+	FOR_EACH_CLAIM(c, h)
+	{
+		struct slot *s = &c->slot[h];
+
+		if (!is_hot(s) || (s->claim.state != LOCK_GRANTED && s->claim.state != LOCK_HELD))
+			continue;
+		if (now_ms >= s->expires_ms)
+		{
+			s->claim.state = LOCK_EXPIRED;
+			enqueue(c, h);
+		}
+		else if (s->expires_ms < c->expiry_due_ms)
+			c->expiry_due_ms = s->expires_ms;
+	}
+}
+
+static void
+start_expiry(struct lock_client *c, struct slot *s, uint64_t now_ms)
+{
+	s->expires_ms = now_ms + s->claim.lasts_ms;
+	if (s->expires_ms >= c->expiry_due_ms)
+		return;
+	c->expiry_due_ms = s->expires_ms;
+	c->urgent = true;			/* only a flush tells the driver when the next is due */
 }
 
 /* ---- the lease (M7) ---- */
@@ -450,6 +499,8 @@ lock_acquire(struct lock_client *c, const struct lock_claim *request)
 		s->claim.index = cover->index;
 		cover->used = true;
 	}
+	else if (is_hot(s) && c->stream.term == 0)
+		s->claim.state = LOCK_EXPIRED;
 	else
 	{
 		s->claim.state = LOCK_WAITING;
@@ -491,7 +542,7 @@ lock_release(struct lock_client *c, lock_handle h)
 	struct slot *s = &c->slot[h];
 
 	unlink_slot(c, s);
-	if (s->keep != 0)
+	if (!is_hot(s) && s->keep != 0)
 	{
 		s->use = SLOT_KEPT;
 		link_slot(c, h);
@@ -528,7 +579,7 @@ lock_keep(struct lock_client *c, uint16_t owner, uint64_t serial)
 {
 	for (lock_handle h = c->owner[owner].newest; h != 0; h = c->slot[h].next)
 	{
-		if (c->slot[h].claim.state == LOCK_HELD)
+		if (c->slot[h].claim.state == LOCK_HELD && !is_hot(&c->slot[h]))
 			c->slot[h].keep = serial;
 	}
 }
@@ -585,7 +636,8 @@ lock_client_has_output(const struct lock_client *c)
 /* ---- from the leader and the log ---- */
 
 static void
-take_answer(struct lock_client *c, const struct lock_client_ops *ops, const struct wire_lock *r, enum lock_state state)
+take_answer(struct lock_client *c, const struct lock_client_ops *ops, const struct wire_lock *r, enum lock_state state,
+			uint64_t now_ms)
 {
 	const lock_handle h = (lock_handle) r->ticket;
 	struct slot *s = &c->slot[h <= c->highest ? h : 0];
@@ -595,13 +647,15 @@ take_answer(struct lock_client *c, const struct lock_client_ops *ops, const stru
 	s->claim.state = state;
 	s->claim.index = r->value;
 	s->told = state == LOCK_GRANTED;
+	if (state == LOCK_GRANTED && is_hot(s))
+		start_expiry(c, s, now_ms);
 	if (state == LOCK_REFUSED)
 		c->owner[s->claim.owner].taken = c->stream.incoming;
 	ops->wake(ops->arg, s->claim.owner);
 }
 
 static void
-take_record(struct lock_client *c, const struct lock_client_ops *ops, const struct wire_lock *r)
+take_record(struct lock_client *c, const struct lock_client_ops *ops, const struct wire_lock *r, uint64_t now_ms)
 {
 	struct cover *cover;
 
@@ -614,14 +668,14 @@ take_record(struct lock_client *c, const struct lock_client_ops *ops, const stru
 	switch (r->what)
 	{
 		case WIRE_LOCK_GRANT:
-			take_answer(c, ops, r, LOCK_GRANTED);
+			take_answer(c, ops, r, LOCK_GRANTED, now_ms);
 			break;
 		case WIRE_LOCK_REFUSE:
-			take_answer(c, ops, r, LOCK_REFUSED);
+			take_answer(c, ops, r, LOCK_REFUSED, now_ms);
 			c->stream.incoming.n = 0;
 			break;
 		case WIRE_LOCK_DEADLOCK:
-			take_answer(c, ops, r, LOCK_DEADLOCK);
+			take_answer(c, ops, r, LOCK_DEADLOCK, now_ms);
 			break;
 		case WIRE_LOCK_EXCEPT:
 			if (c->stream.incoming.n == LOCK_MAX_EXCEPTIONS)
@@ -662,7 +716,7 @@ lock_client_receive(struct lock_client *c, const struct lock_client_ops *ops, co
 	if (m->seq != ++c->stream.received)
 		close_stream(c);
 	for (uint32_t i = 0; i < m->n && c->stream.term != 0; i++)
-		take_record(c, ops, &m->record[i]);
+		take_record(c, ops, &m->record[i], now_ms);
 }
 
 bool
@@ -727,11 +781,13 @@ put_queue(struct lock_client *c, const struct lock_client_ops *ops)
 	{
 		struct slot *s = &c->slot[h];
 
-		if (s->use == SLOT_RELEASED)
+		if (s->use == SLOT_RELEASED || s->claim.state == LOCK_EXPIRED)
 		{
 			if (s->told)
 				put_claim(c, ops, h, WIRE_LOCK_RELEASE);
-			free_slot(c, h);
+			s->told = false;
+			if (s->use == SLOT_RELEASED)
+				free_slot(c, h);
 		}
 		else if (s->claim.state <= LOCK_HELD)
 		{
@@ -813,6 +869,7 @@ lock_client_flush(struct lock_client *c, const struct lock_client_ops *ops, uint
 
 	check_lease(c, ops, now_ms);
 	sweep_covers(c, now_ms);
+	expire_claims(c, now_ms);
 	if (term != c->stream.term)
 		close_stream(c);
 	if (term != 0)
@@ -820,7 +877,7 @@ lock_client_flush(struct lock_client *c, const struct lock_client_ops *ops, uint
 		if (c->stream.term == 0)
 			open_stream(c, ops, term);
 		put_all(c, ops, waits, n_waits, now_ms);
-		due_ms = c->stream.ping_due_ms;
+		due_ms = c->stream.ping_due_ms < c->expiry_due_ms ? c->stream.ping_due_ms : c->expiry_due_ms;
 	}
 	c->urgent = false;
 	return c->lease_until_ms != 0 && c->lease_until_ms < due_ms ? c->lease_until_ms : due_ms;

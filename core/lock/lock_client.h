@@ -24,8 +24,9 @@ enum lock_state
 	LOCK_WAITING,				/* for the leader's answer */
 	LOCK_GRANTED,				/* for its index to be applied, or for the lease; may go back to WAITING */
 	LOCK_HELD,
-	LOCK_REFUSED,				/* LOCK_TRY only */
-	LOCK_DEADLOCK
+	LOCK_REFUSED,				/* LOCK_TRY and LOCK_OPTIONAL only */
+	LOCK_DEADLOCK,
+	LOCK_EXPIRED				/* M11; the owner is not woken for this */
 };
 
 struct lock_claim
@@ -33,7 +34,11 @@ struct lock_claim
 	uint64_t	space;
 	uint64_t	key;
 	uint64_t	index;			/* from LOCK_GRANTED on */
-	uint32_t	label;			/* of no meaning here */
+	union
+	{
+		uint32_t	label;		/* of no meaning here */
+		uint32_t	lasts_ms;	/* in LOCK_SPACE_HOT_ROWS: from the grant on */
+	};
 	uint16_t	owner;			/* wire_holder_of() the numbers of its transactions */
 	uint8_t		mode;			/* enum cert_mode */
 	uint8_t		flags;
@@ -92,7 +97,7 @@ extern void lock_release(struct lock_client *c, lock_handle h);
 extern void lock_release_all(struct lock_client *c, uint16_t owner);
 /* Gives up the covers that the owner has obtained only because of LOCK_BULK.  Its locks stay. */
 extern void lock_return_loans(struct lock_client *c, uint16_t owner);
-/* M4: the owner's present locks outlast their release, until lock_client_settle() of that number */
+/* M4: the owner's present locks, except on hot rows, outlast their release until lock_client_settle() of that number */
 extern void lock_keep(struct lock_client *c, uint16_t owner, uint64_t serial);
 /* M7: check this after reading the "seen" of a proposal */
 extern bool lock_is_lost(const struct lock_client *c, uint16_t owner);

@@ -219,6 +219,13 @@ lock_is_leased(const struct lock *l)
 	return lock_space_is_leased(l->resource->item.class);
 }
 
+/* M11 */
+static inline bool
+lock_is_hot(const struct lock *l)
+{
+	return l->space != NULL && l->space->item.key == LOCK_SPACE_HOT_ROWS;
+}
+
 static inline struct lock_set *
 lock_set_of(const struct lock *l, enum lock_scope scope)
 {

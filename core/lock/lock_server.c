@@ -474,6 +474,19 @@ index_of_grant(struct lock_server *s, const struct lock *l)
 	return index;
 }
 
+/*
+ * M11: handing a row to another node takes a round trip and an apply, so the node's other waiters share this turn.
+ * The caller comes to them later in the same pass.  If this one has moved up, so have they.
+ */
+static void
+share_turn(struct lock *l)
+{
+	if (l->jumps)
+		return;
+	for (struct lock *other = TAILQ_NEXT(l, in_resource); other != NULL; other = TAILQ_NEXT(other, in_resource))
+		other->jumps |= lock_is_hot(other) && other->node == l->node;
+}
+
 static void
 serve_claim(struct lock_server *s, struct lock *l)
 {
@@ -483,11 +496,16 @@ serve_claim(struct lock_server *s, struct lock *l)
 	if (!lock_visit_blockers(s, l, any_blocker, NULL))
 	{
 		lock_set_granted(s, l);
-		lock_offer_cover(s, l);
+		if (lock_is_hot(l))
+			share_turn(l);
+		else
+			lock_offer_cover(s, l);
 		lock_put(s, l->node, (struct wire_lock) {.what = WIRE_LOCK_GRANT,.ticket = l->ticket,.value = index_of_grant(s, l)});
 	}
 	else if ((l->flags & LOCK_TRY) && lock_visit_blockers(s, l, justifies_refusal, l))
 		lock_deny(s, l, WIRE_LOCK_REFUSE);
+	else if (lock_is_hot(l))
+		l->jumps = false;		/* it moves up for one pass only */
 }
 
 void

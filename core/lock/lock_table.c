@@ -8,6 +8,7 @@
  * Q2. A request also waits for conflicting requests that arrived before it, unless its owner already
  *	   holds the key.
  * Q3. As in PostgreSQL, a row lock that is compatible with all holders, on any node, does not queue.
+ *	   One on a hot row does, since it is taken so that no writer starves.
  * Q4. A request for a whole space makes only those queue that hold nothing yet.  It is likely to
  *	   be waiting for the others.
  * Q5. A lock on a whole space conflicts only with locks that agree with it in LOCK_NEW.
@@ -320,7 +321,7 @@ lock_remove(struct lock_server *s, struct lock *l)
 static bool
 has_to_queue(const struct lock_server *s, const struct lock *l)
 {
-	bool		queues = l->kind != KIND_CLAIM || l->resource->item.class != CLASS_ROW;
+	bool		queues = l->kind != KIND_CLAIM || l->resource->item.class != CLASS_ROW || lock_is_hot(l);
 
 	for (const struct lock *own = NULL; (own = lock_next_owned(s, l->owner, l->resource, own)) != NULL;)
 	{

@@ -3,7 +3,7 @@
  * lock_types.h
  *		Definitions that both sides of the cluster lock manager share.
  *
- * README.md describes the protocol and its rules M1 to M9.
+ * README.md describes the protocol and its rules M1 to M11.
  *
  *-------------------------------------------------------------------------
  */
@@ -16,6 +16,7 @@
 #define LOCK_SPACE_ADVISORY			1
 #define LOCK_SPACE_ADVISORY_PAIR	2
 #define LOCK_SPACE_TABLES			3	/* orders table locks and DDL */
+#define LOCK_SPACE_HOT_ROWS			4	/* M11: rows of any table, locked only to save retries */
 
 /* M7 applies to such a space, and M6 to all others */
 static inline bool

@@ -9,7 +9,7 @@
  *
  *	1. With multimaster.lock_waits = always, lock the row on all nodes (locks/rows).
  *	2. Decide whether the change is replicated, or refuse it (capture/writeset).
- *	3. If it is a hot row, queue for it at the leader (locks/manager/row_fence.c).
+ *	3. If it is a hot row, queue for it at the leader (locks/manager/hot_rows.c).
  *	4. Call the original, and account for the rows that it wrote (unseen.c).
  *	5. Record the change in the write set.
  *	6. At SERIALIZABLE, mark the old and the new version (locks/serializable).
@@ -165,19 +165,17 @@ queue_if_hot(Relation relation, const MtmRelation *rel, ItemPointer tid, LockTup
 {
 	uint64		key;
 
-	if (rel == NULL || !mtm_row_fence_is_likely(rel->relid) || rel->identity < 0 || mtm_shared->eventual)
+	if (rel == NULL || !mtm_hot_row_is_likely(rel->relid) || rel->identity < 0 || mtm_shared->eventual)
 		return;
 	if (mtm_capture_key_at(relation, rel, tid, &key) && !mtm_key_set_has(key, mode))
-		mtm_row_fence(rel->relid, key, mode, mtm_key_set_has(key, CERT_SHARE));
+		mtm_hot_row_lock(rel->relid, key, mode, mtm_key_set_has(key, CERT_SHARE));
 }
 
 /* Step 3 must know the outcome of every attempt to lock a row, hot or not */
 static void
 note_lock_attempt(TM_Result result)
 {
-	mtm_row_locks_tried(result == TM_Ok);
-	if (result == TM_Updated && IsolationUsesXactSnapshot())
-		mtm_row_fence_outdated();
+	mtm_hot_row_tried(result == TM_Ok, result == TM_Updated && IsolationUsesXactSnapshot());
 }
 
 static TM_Result
@@ -219,7 +217,7 @@ tuple_update(Relation relation, ItemPointer otid, TupleTableSlot *slot, CommandI
 	uint64		counted;
 	TM_Result	result;
 
-	/* whether a key changes is not known yet: row_fence.c, F7 */
+	/* whether a key changes is not known yet: hot_rows.c, W7 */
 	if (wait)
 		queue_if_hot(relation, rel, &old, LockTupleNoKeyExclusive);
 	counted = mtm_unseen_before(relation);

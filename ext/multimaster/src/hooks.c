@@ -160,7 +160,7 @@ static const MtmUtilityStep utility_steps[] = {
 	mtm_index_names_utility,	/* recreated indexes get the same names everywhere */
 	mtm_keep_invalid_utility,	/* no index becomes valid on this node alone */
 	mtm_reads_utility,			/* BEGIN and SET TRANSACTION SNAPSHOT of a strong read */
-	mtm_row_fence_utility,		/* BEGIN of a retry waits for the rows that it will need */
+	mtm_hot_rows_utility,		/* BEGIN of a retry waits for the rows that it will need */
 	mtm_advisory_utility,		/* DISCARD ALL releases cluster-wide locks */
 	mtm_row_values_utility,		/* COPY TO shows no values that the user may not read */
 	mtm_two_phase_utility,		/* COMMIT PREPARED goes no further */
@@ -501,7 +501,7 @@ subtransaction(SubXactEvent event, SubTransactionId subid, SubTransactionId pare
 		mtm_output_abort();
 	mtm_ddl_waits_subtransaction(event, subid);
 	mtm_row_claims_subtransaction(event, subid);
-	mtm_row_fence_subtransaction(event, subid);
+	mtm_hot_rows_subtransaction(event, subid);
 	mtm_triggers_subtransaction(event, subid);
 	mtm_shield_subtransaction(event);
 }

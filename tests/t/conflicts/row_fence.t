@@ -1,5 +1,5 @@
 # Nodes take turns with a row that they all keep writing, so that none loses for ever; and no
-# wait for a turn is endless.  locks/manager/row_fence.c and contention.c have the invariants that are
+# wait for a turn is endless.  locks/manager/hot_rows.c and contention.c have the invariants that are
 # named here.
 
 use strict;
@@ -145,7 +145,7 @@ for my $case (
 	is(value($id), 1, 'and has not happened');
 }
 
-# F6
+# W6
 for my $case (
 	[ 'is rolled back', sub { $_[0]->query('ROLLBACK') } ],
 	[ 'has written nothing', sub { $_[0]->query('COMMIT') } ],
@@ -183,7 +183,7 @@ $c->set_leader(1);
 	is(value($id), 11, 'after it');
 }
 
-# --- F2, F3: no wait is endless
+# --- W2, W3: no wait is endless
 
 {
 	my ($id, $next) = (new_row(), new_row());
@@ -220,6 +220,27 @@ $c->set_leader(1);
 }
 
 {
+	my ($kept, $undone) = (new_row(), new_row());
+	my $holder = begin(loser(2, $kept, $undone), add($kept), 'SAVEPOINT s', add($kept), add($undone), 'ROLLBACK TO s');
+	is($c->session(3)->state(add($undone)), '', 'ROLLBACK TO releases the rows of its subtransaction');
+	my $other = $c->session(3);
+	ok(waits($other, add($kept)), 'but no others');
+	is($c->query(1, 'SELECT count(*) FROM mtm.locks'), 0, 'mtm.locks shows neither the lock nor the wait');
+	is($c->query(3, "SELECT wait_event FROM mtm.waits WHERE pid = $other->{backend}"), 'MultimasterHotRow', 'the wait has its name');
+	is($holder->state('COMMIT') . $other->received_state, '40001', 'the holder wins');
+}
+
+{
+	my $id = new_row();
+	my $holder = begin(loser(2, $id), "SELECT FROM t WHERE id = $id FOR UPDATE");
+	my $always = $c->session(3, setup => ['SET multimaster.lock_waits = always']);
+	is($always->state(locked($id, 'UPDATE NOWAIT')), '55P03', 'with lock_waits = always, a hot row is locked like any other');
+	$holder->query($_) for add($id), "PREPARE TRANSACTION 'holder'";
+	$c->query(2, "ROLLBACK PREPARED 'holder'");
+	is($always->state(add($id)), '', 'PREPARE TRANSACTION leaves no lock behind');
+}
+
+{
 	my $id = new_row();
 	my $holder = begin(loser(2, $id), "SET LOCAL multimaster.row_fence_timeout = '200ms'", add($id));
 	is($c->session(3)->state(add($id, 10)), '', 'a fence runs out');
@@ -241,7 +262,7 @@ $c->set_leader(1);
 	is($other->received_state, '', 'COMMIT outlasts an idle holder with the same timeout, though the leader has lost a moment');
 }
 
-# --- F4, F5: deadlocks
+# --- W4, W5: deadlocks
 
 for my $nodes ([ 2, 3 ], [ 2, 2 ])
 {
@@ -305,7 +326,7 @@ for my $nodes ([ 2, 3 ], [ 2, 2 ])
 	is($first->received_state . $first->state('COMMIT'), '', 'the first commits');
 }
 
-# --- F7: modes
+# --- W7: modes
 
 {
 	my $id = new_row();

@@ -53,7 +53,7 @@ ask(const uint64 *wanted, int n)
 {
 	asked = (n > 0);
 	asked_at = mtm_steady_time();
-	mtm_fence_ask(MTM_FENCE_TABLES, wanted, NULL, n, mtm_ddl_fence_timeout);
+	mtm_fence_ask(wanted, n, mtm_ddl_fence_timeout);
 }
 
 /* false: refused, or no answer */
@@ -65,7 +65,7 @@ wait_for_answer(uint64 *index)
 	for (;;)
 	{
 		long		left = TimestampDifferenceMilliseconds(mtm_steady_time(), deadline);
-		MtmFenceState state = mtm_fence_state(MTM_FENCE_TABLES, index);
+		MtmFenceState state = mtm_fence_state(index);
 
 		if (state == MTM_FENCE_GRANTED || state == MTM_FENCE_REFUSED || left <= 0)
 			return state == MTM_FENCE_GRANTED;

@@ -25,6 +25,14 @@ extern MtmClaims mtm_claims;
 extern bool mtm_advisory_is_cluster_wide(void);
 /* LOCK_SKIP: what came with this session's last refusal */
 extern void mtm_claims_taken_keys(struct lock_keys *keys);
+/*
+ * For hot_rows.c, which waits by its own rules.  Such a claim does not count for mtm_claims_any(), and its state is
+ * LOCK_GRANTED also when it is held.  The first returns 0 if there is no room.  None of them raises an error.
+ */
+extern lock_handle mtm_claim_request(struct lock_claim claim);
+extern enum lock_state mtm_claim_state(lock_handle handle, uint64 *index);
+extern void mtm_claim_suspect(lock_handle handle);
+extern void mtm_claim_withdraw(lock_handle handle);
 /* The key of an advisory lock, as its session gave it */
 extern uint64 mtm_claim_shown_key(const struct lock_claim *claim);
 /*

@@ -44,7 +44,8 @@ copy_claims(bool advisory_only)
 	{
 		ShownClaim *shown;
 
-		if (claim->state > LOCK_HELD || claim->database != database || (advisory_only && !lock_space_is_leased(claim->space)))
+		if (claim->state > LOCK_HELD || claim->space == LOCK_SPACE_HOT_ROWS || claim->database != database ||
+			(advisory_only && !lock_space_is_leased(claim->space)))
 			continue;
 		shown = palloc(sizeof(*shown));
 		shown->claim = *claim;

@@ -3,7 +3,7 @@
  * contention.c
  *		Detects hot rows, on which this node's transactions often conflict with other nodes.
  *
- * A hot-row lock (row_fence.c) costs a round trip to the leader, while a conflict costs a retry of the
+ * The lock on a hot row (hot_rows.c) costs a round trip to the leader, while a conflict costs a retry of the
  * whole transaction.  We therefore lock only rows that have caused conflicts.  Each row has a score, in
  * a set-associative cache.  A conflict, or a wait for the row's lock, adds CONFLICT_POINTS; a lock that
  * is granted at once subtracts one.  A row is hot while its score exceeds CONFLICT_POINTS.

@@ -3,9 +3,9 @@
  * fence.c
  *		Passes the fence requests of sessions to the consensus worker, and the leader's replies back.
  *
- * A fence is a lock with a timeout, with which the leader keeps other nodes from writing certain keys.
- * commands/ddl/fence.c (for tables) and row_fence.c (for hot rows) decide when to request one, and how
- * long to wait.  Each session has one shared-memory slot for each of the two kinds, with these states:
+ * A fence is a lock with a timeout, with which the leader keeps other nodes from writing certain tables.
+ * commands/ddl/fence.c decides when to request one, and how long to wait.  Each session has one
+ * shared-memory slot, with these states:
  *
  *	 state		set by		meaning
  *	 FREE		either		no request
@@ -13,7 +13,6 @@
  *	 SENT		worker		the request has been sent to the leader
  *	 GRANTED	worker		the keys are held; the log must first be applied up to "index"
  *	 REFUSED	worker		the keys are not available, or there is no leader
- *	 DEADLOCK	worker		waiting would cause a deadlock
  *
  * Each request lists all keys of its session, so it can overwrite one that the worker has not seen yet.
  *
@@ -40,15 +39,14 @@ typedef struct FenceSlot
 	uint32		timeout_ms;
 	uint64		index;			/* if GRANTED, the log index to apply first */
 	uint64		key[WIRE_MAX_FENCE_KEYS];
-	uint8		mode[WIRE_MAX_FENCE_KEYS];	/* lock modes, for row fences only */
 } FenceSlot;
 
 typedef struct FenceArea
 {
-	pg_atomic_uint32 asked;		/* a bit for each MtmFenceKind that has a slot in state ASKED */
+	pg_atomic_uint32 asked;		/* 1 if a slot may be in state ASKED */
 	slock_t		mutex;
 	uint64		next_ctx;		/* protected by the mutex */
-	FenceSlot	slot[FLEXIBLE_ARRAY_MEMBER][MTM_FENCE_KINDS];	/* indexed by pgprocno */
+	FenceSlot	slot[FLEXIBLE_ARRAY_MEMBER];	/* indexed by pgprocno */
 } FenceArea;
 
 static FenceArea *shared = NULL;
@@ -56,9 +54,9 @@ static FenceArea *shared = NULL;
 /* ---- consensus worker side ---- */
 
 static void
-serve(struct order *order, uint64 now_ms, bool stopped, MtmFenceKind kind, int procno)
+serve(struct order *order, uint64 now_ms, bool stopped, int procno)
 {
-	FenceSlot  *slot = &shared->slot[procno][kind];
+	FenceSlot  *slot = &shared->slot[procno];
 	FenceSlot	request;
 
 	if (slot->state != MTM_FENCE_ASKED)
@@ -72,46 +70,35 @@ serve(struct order *order, uint64 now_ms, bool stopped, MtmFenceKind kind, int p
 		return;
 	if (stopped)
 		mtm_fence_done(request.ctx, false, 0);
-	else if (kind == MTM_FENCE_TABLES)
-		order_fence(order, procno, request.ctx, request.key, request.n_keys, request.timeout_ms, now_ms);
 	else
-	{
-		mtm_group_note_contention();
-		order_row_fence(order, procno, request.ctx, request.key, request.n_keys,
-						request.mode[Max(request.n_keys - 1, 0)], request.timeout_ms, now_ms);
-	}
+		order_fence(order, procno, request.ctx, request.key, request.n_keys, request.timeout_ms, now_ms);
 }
 
 void
 mtm_fence_serve(struct order *order, uint64 now_ms, bool stopped)
 {
-	uint32		kinds = pg_atomic_exchange_u32(&shared->asked, 0);
-
-	for (int kind = 0; kind < MTM_FENCE_KINDS; kind++)
-	{
-		for (int i = 0; (kinds & (1 << kind)) != 0 && i < mtm_turn->n_slots; i++)
-			serve(order, now_ms, stopped, kind, i);
-	}
+	if (pg_atomic_exchange_u32(&shared->asked, 0) == 0)
+		return;
+	for (int i = 0; i < mtm_turn->n_slots; i++)
+		serve(order, now_ms, stopped, i);
 }
 
 void
 mtm_fence_done(uint64 ctx, bool ok, uint64 index)
 {
 	int			procno = mtm_txn_number_procno(ctx);
-	bool		wake = false;
+	FenceSlot  *slot;
+	bool		wake;
 
 	if (procno >= mtm_turn->n_slots)
 		return;
+	slot = &shared->slot[procno];
 	SpinLockAcquire(&shared->mutex);
-	for (int kind = 0; kind < MTM_FENCE_KINDS; kind++)
+	wake = slot->state == MTM_FENCE_SENT && slot->ctx == ctx;
+	if (wake)
 	{
-		FenceSlot  *slot = &shared->slot[procno][kind];
-
-		if (slot->state != MTM_FENCE_SENT || slot->ctx != ctx)
-			continue;
-		slot->state = ok ? MTM_FENCE_GRANTED : index == WIRE_FENCE_DEADLOCK ? MTM_FENCE_DEADLOCK : MTM_FENCE_REFUSED;
+		slot->state = ok ? MTM_FENCE_GRANTED : MTM_FENCE_REFUSED;
 		slot->index = index;
-		wake = true;
 	}
 	SpinLockRelease(&shared->mutex);
 	if (wake)
@@ -121,9 +108,9 @@ mtm_fence_done(uint64 ctx, bool ok, uint64 index)
 /* ---- backend side ---- */
 
 void
-mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, const uint8 *modes, int n, int timeout_ms)
+mtm_fence_ask(const uint64 *keys, int n, int timeout_ms)
 {
-	FenceSlot  *slot = &shared->slot[mtm_my_procno][kind];
+	FenceSlot  *slot = &shared->slot[mtm_my_procno];
 
 	SpinLockAcquire(&shared->mutex);
 	slot->state = MTM_FENCE_ASKED;
@@ -132,28 +119,15 @@ mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, const uint8 *modes, int n, 
 	slot->timeout_ms = timeout_ms;
 	if (n > 0)
 		memcpy(slot->key, keys, n * sizeof(uint64));
-	if (modes != NULL)
-		memcpy(slot->mode, modes, n);
 	SpinLockRelease(&shared->mutex);
-	(void) pg_atomic_fetch_or_u32(&shared->asked, 1 << kind);
+	(void) pg_atomic_fetch_or_u32(&shared->asked, 1);
 	mtm_wake_worker();
 }
 
-void
-mtm_fence_forget(MtmFenceKind kind)
-{
-	FenceSlot  *slot = &shared->slot[mtm_my_procno][kind];
-
-	SpinLockAcquire(&shared->mutex);
-	slot->state = MTM_FENCE_FREE;
-	slot->n_keys = 0;
-	SpinLockRelease(&shared->mutex);
-}
-
 MtmFenceState
-mtm_fence_state(MtmFenceKind kind, uint64 *index)
+mtm_fence_state(uint64 *index)
 {
-	const FenceSlot *slot = &shared->slot[mtm_my_procno][kind];
+	const FenceSlot *slot = &shared->slot[mtm_my_procno];
 	MtmFenceState state;
 
 	SpinLockAcquire(&shared->mutex);
@@ -161,18 +135,6 @@ mtm_fence_state(MtmFenceKind kind, uint64 *index)
 	*index = slot->index;
 	SpinLockRelease(&shared->mutex);
 	return state;
-}
-
-void
-mtm_fence_rows_of(int procno, MtmRowModes *rows)
-{
-	const FenceSlot *slot = &shared->slot[procno][MTM_FENCE_ROWS];
-
-	SpinLockAcquire(&shared->mutex);
-	rows->n = slot->n_keys;
-	memcpy(rows->key, slot->key, rows->n * sizeof(uint64));
-	memcpy(rows->mode, slot->mode, rows->n);
-	SpinLockRelease(&shared->mutex);
 }
 
 void
@@ -210,6 +172,5 @@ init_memory(void *memory)
 void
 mtm_fence_init(void)
 {
-	mtm_shared_area_add("multimaster fences", offsetof(FenceArea, slot), MTM_FENCE_KINDS * sizeof(FenceSlot),
-						init_memory);
+	mtm_shared_area_add("multimaster fences", offsetof(FenceArea, slot), sizeof(FenceSlot), init_memory);
 }

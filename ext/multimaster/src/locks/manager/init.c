@@ -19,9 +19,8 @@ mtm_lock_init(void)
 	mtm_in_doubt_init();
 	mtm_applier_lock_init();
 	mtm_contention_init();
-	mtm_row_locks_init();
 	mtm_doom_init();
 	mtm_fence_init();
 	mtm_row_claims_init();
-	mtm_row_fence_init();
+	mtm_hot_rows_init();
 }

@@ -4,9 +4,8 @@
  *		Locks across nodes, and local transactions that block the applier.
  *
  *	 doom.c			local transactions that must make way for the applier
- *	 fence.c		requests to the leader to keep other nodes' writes out
- *	 row_fence.c	a session waits for a row that several nodes keep writing
- *	 row_locks.c	who has locked such rows, and who waits for whom
+ *	 fence.c		requests to the leader to keep other nodes' writes out of tables
+ *	 hot_rows.c		a session waits for a row that several nodes keep writing
  *	 contention.c	... and which rows those are
  *	 in_doubt.c		locks of transactions whose outcome is unknown
  *	 claims.c		a session's locks in the cluster lock manager
@@ -94,63 +93,22 @@ extern void mtm_doom_send_invalidation(void);
 
 /* ---- requests to the leader to keep other nodes' writes out (fence.c) ---- */
 
-typedef enum MtmFenceKind
-{
-	MTM_FENCE_TABLES,			/* order_fence() */
-	MTM_FENCE_ROWS				/* order_row_fence() */
-} MtmFenceKind;
-
-#define MTM_FENCE_KINDS		(MTM_FENCE_ROWS + 1)
-
 typedef enum MtmFenceState
 {
 	MTM_FENCE_FREE = 0,
 	MTM_FENCE_ASKED,
 	MTM_FENCE_SENT,
 	MTM_FENCE_GRANTED,
-	MTM_FENCE_REFUSED,
-	MTM_FENCE_DEADLOCK
+	MTM_FENCE_REFUSED
 } MtmFenceState;
 
 /* Who waits for a fence looks so often whether that is still of use */
 #define MTM_FENCE_LOOK_MS	20
 
-/* Rows, each in an enum cert_mode.  One may be there again in a stronger mode */
-typedef struct MtmRowModes
-{
-	int			n;
-	uint8		mode[WIRE_MAX_FENCE_KEYS];
-	uint64		key[WIRE_MAX_FENCE_KEYS];
-} MtmRowModes;
-
-static inline void
-mtm_row_modes_add(MtmRowModes *rows, uint64 key, uint8 mode)
-{
-	Assert(rows->n < WIRE_MAX_FENCE_KEYS);
-	rows->key[rows->n] = key;
-	rows->mode[rows->n++] = mode;
-}
-
-/* Is it among the first n, in that mode or a stronger one? */
-static inline bool
-mtm_row_modes_cover(const MtmRowModes *rows, int n, uint64 key, uint8 mode)
-{
-	for (int i = 0; i < n; i++)
-	{
-		if (rows->key[i] == key && rows->mode[i] >= mode)
-			return true;
-	}
-	return false;
-}
-
-/* In place of what the session has; n = 0: nothing any more.  Only rows have modes.  Raises no error */
-extern void mtm_fence_ask(MtmFenceKind kind, const uint64 *keys, const uint8 *modes, int n, int timeout_ms);
-/* The leader has ended them by itself */
-extern void mtm_fence_forget(MtmFenceKind kind);
+/* In place of what the session has; n = 0: nothing any more.  Raises no error */
+extern void mtm_fence_ask(const uint64 *keys, int n, int timeout_ms);
 /* Of the newest request; GRANTED: with the index that is to be applied first */
-extern MtmFenceState mtm_fence_state(MtmFenceKind kind, uint64 *index);
-/* The rows of that session's newest request */
-extern void mtm_fence_rows_of(int procno, MtmRowModes *rows);
+extern MtmFenceState mtm_fence_state(uint64 *index);
 /* Both raise an error when the transaction is doomed or cancelled */
 #define mtm_wait_abortable(ms, ...) mtm_sleep_abortable((ms), &(MtmWaitFor) {__VA_ARGS__,.hold_cancel = true})
 extern void mtm_sleep_abortable(long ms, const MtmWaitFor *what);
@@ -161,11 +119,11 @@ extern void mtm_fence_serve(struct order *order, uint64 now_ms, bool stopped);
 /* Its answer */
 extern void mtm_fence_done(uint64 ctx, bool ok, uint64 index);
 
-/* ---- rows that several nodes keep writing (contention.c, row_fence.c, row_locks.c) ---- */
+/* ---- rows that several nodes keep writing (contention.c, hot_rows.c) ---- */
 
 /* A transaction of this node has lost over this row, or had to wait for it, in that enum cert_mode */
 extern void mtm_contention_raise(Oid relid, uint64 key, uint8 mode);
-/* Its fence was needless */
+/* Its lock was needless */
 extern void mtm_contention_note_free_lock(uint64 key, uint8 mode);
 /* For this session's transaction: may a row of the table be contended?  Is this one? */
 extern bool mtm_contention_in_table(Oid relid);
@@ -175,28 +133,18 @@ extern void mtm_contention_session_lost(void);
 extern void mtm_contention_session_won(void);
 
 /* Is it worth finding the key of a row of this table?  Cheap. */
-extern bool mtm_row_fence_is_likely(Oid relid);
+extern bool mtm_hot_row_is_likely(Oid relid);
 /* If so, before the row is locked; may wait, and raise 40001.  shared: it is locked FOR SHARE or more already */
-extern void mtm_row_fence(Oid relid, uint64 key, uint8 mode, bool shared);
+extern void mtm_hot_row_lock(Oid relid, uint64 key, uint8 mode, bool shared);
 /* The leader has told the transaction, which is OPEN again, to wait for this row.  Returns when it
  * is to be proposed again, or raises 40001 */
-extern void mtm_row_fence_in_commit(Oid relid, uint64 key, uint8 mode);
+extern void mtm_hot_row_wait_in_commit(Oid relid, uint64 key, uint8 mode);
 /* The leader has found a conflict with that key */
-extern void mtm_row_fence_rejected(Oid relid, uint64 key, uint8 mode);
-/* A row is newer than the transaction's snapshot, so that it fails */
-extern void mtm_row_fence_outdated(void);
+extern void mtm_hot_row_rejected(Oid relid, uint64 key, uint8 mode);
+/* After each attempt to lock a row, hot or not.  outdated: it is newer than the snapshot, so the transaction fails */
+extern void mtm_hot_row_tried(bool locked, bool outdated);
 /* Raises nothing */
-extern void mtm_row_fence_end(bool in_log);
-
-/* The session is about to lock a fenced row.  false: that would be a deadlock on this node */
-extern bool mtm_row_locks_want(uint64 key, uint8 mode);
-/* After each attempt to lock a row, fenced or not */
-extern void mtm_row_locks_tried(bool locked);
-/* In that mode or a stronger one */
-extern bool mtm_row_locks_has(uint64 key, uint8 mode);
-/* That subtransaction is rolled back; the transaction ends.  They raise nothing */
-extern void mtm_row_locks_undo(SubTransactionId subid);
-extern void mtm_row_locks_end(void);
+extern void mtm_hot_rows_end(bool in_log);
 
 /* ---- the cluster lock manager (claims.c, claims_worker.c, advisory.c) ---- */
 
@@ -428,8 +376,8 @@ extern void mtm_advisory_utility(MtmUtility *call);
 extern void mtm_advisory_locks_released(bool top_level);
 extern void mtm_row_claims_subtransaction(SubXactEvent event, SubTransactionId subid);
 extern void mtm_row_claims_locks_released(bool top_level);
-extern void mtm_row_fence_utility(MtmUtility *call);
-extern void mtm_row_fence_subtransaction(SubXactEvent event, SubTransactionId subid);
+extern void mtm_hot_rows_utility(MtmUtility *call);
+extern void mtm_hot_rows_subtransaction(SubXactEvent event, SubTransactionId subid);
 extern void mtm_doom_utility(MtmUtility *call);
 extern void mtm_doom_analyzed(const Query *query);
 extern void mtm_doom_transaction(XactEvent event);
@@ -459,7 +407,6 @@ extern void mtm_contention_init(void);
 extern void mtm_doom_init(void);
 extern void mtm_fence_init(void);
 extern void mtm_row_claims_init(void);
-extern void mtm_row_fence_init(void);
-extern void mtm_row_locks_init(void);
+extern void mtm_hot_rows_init(void);
 
 #endif							/* MTM_LOCK_H */

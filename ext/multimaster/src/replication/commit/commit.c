@@ -272,7 +272,7 @@ mtm_commit_forget(bool in_log)
 	mtm_statement_timer_stop();
 	mtm_truth_end();
 	mtm_proposal_forget(in_log);
-	mtm_row_fence_end(in_log);
+	mtm_hot_rows_end(in_log);
 	mtm_serial_end(in_log);
 	mtm_sequence_end();
 	mtm_notify_end();

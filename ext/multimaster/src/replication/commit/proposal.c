@@ -464,7 +464,7 @@ mtm_propose(void)
 		{
 			/* the other node's transaction is likely to need our lock */
 			mtm_txn_open(current.number, attempt);
-			mtm_row_fence_in_commit(mtm_writeset_key_relation(key), key, mtm_strongest_mode(keys, n_keys, key));
+			mtm_hot_row_wait_in_commit(mtm_writeset_key_relation(key), key, mtm_strongest_mode(keys, n_keys, key));
 		}
 		else if (mtm_my_slot()->reject_reason == WIRE_REJECT_RESERVED)
 		{

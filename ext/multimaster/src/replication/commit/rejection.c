@@ -84,7 +84,7 @@ mtm_raise_rejection(const MtmTxnSlot *slot, const struct cert_key *keys, unsigne
 				 errdetail("A transaction of node %d is changing the definition of a table that was written.",
 						   (int) slot->reject_index),
 				 errhint("The transaction might succeed if retried.")));
-	mtm_row_fence_rejected(relid, slot->reject_hash, mtm_strongest_mode(keys, n_keys, slot->reject_hash));
+	mtm_hot_row_rejected(relid, slot->reject_hash, mtm_strongest_mode(keys, n_keys, slot->reject_hash));
 	if (OidIsValid(relid) && get_rel_name(relid) != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
