@@ -211,8 +211,7 @@ build_graph(struct lock_server *s, struct builder *b)
 		if (l->arrival > s->survey[0])
 			break;
 		b->waiter = l;
-		/* a fence times out, so it cannot keep a claim waiting for ever */
-		if (l->kind == KIND_CLAIM && !(l->flags & LOCK_TRY) && l->owner->waits == l)
+		if (!(l->flags & LOCK_TRY) && l->owner->waits == l)
 			(void) lock_visit_blockers(s, l, add_blockers, b);
 		extend_set(b, lock_set_of(l, OF_RESOURCE));
 		add_member(b, lock_set_of(l, OF_RESOURCE), l);

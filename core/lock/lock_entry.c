@@ -52,8 +52,7 @@ is_kept_out(const struct lock_resource *row, uint8_t node, uint8_t mode)
 }
 
 enum lock_obstacle
-lock_entry_obstacle(struct lock_server *s, const struct wire_entry *e, const struct cert_key *keys, uint8_t least_mode,
-					uint64_t *key)
+lock_entry_obstacle(struct lock_server *s, const struct wire_entry *e, const struct cert_key *keys, uint64_t *key)
 {
 	enum lock_obstacle obstacle = LOCK_OBSTACLE_NONE;
 
@@ -70,7 +69,7 @@ lock_entry_obstacle(struct lock_server *s, const struct wire_entry *e, const str
 		struct lock_space *table = lock_find(s, CLASS_SPACE, keys[k].hash);
 		struct lock_share *share;
 
-		if (keys[k].mode >= least_mode && is_kept_out(lock_find(s, CLASS_ROW, keys[k].hash), e->txid.origin, keys[k].mode))
+		if (is_kept_out(lock_find(s, CLASS_ROW, keys[k].hash), e->txid.origin, keys[k].mode))
 		{
 			*key = keys[k].hash;
 			return LOCK_OBSTACLE_ROW;
@@ -128,7 +127,6 @@ end_table_fence(struct lock_server *s, const struct wire_entry *e, const struct 
 void
 lock_entry_appended(struct lock_server *s, const struct wire_entry *e, const struct cert_key *keys)
 {
-	lock_drop_fences(s, KIND_ROW_FENCE, e->txid.origin, wire_holder_of(e->txid.number), NULL, 0);
 	for (uint32_t k = 0; s->n_locks[KIND_TABLE_FENCE] > 0 && k < e->n_keys; k++)
 		end_table_fence(s, e, &keys[k]);
 	for (uint32_t k = 0; s->n_locks[KIND_CLAIM] > 0 && k < e->n_keys; k++)

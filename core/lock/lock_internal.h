@@ -26,7 +26,6 @@ TAILQ_HEAD(lock_list, lock);
 enum lock_kind
 {
 	KIND_CLAIM,					/* of a lock_client */
-	KIND_ROW_FENCE,
 	KIND_TABLE_FENCE,
 	LOCK_KINDS
 };
@@ -34,7 +33,7 @@ enum lock_kind
 /* Each has its own keys in the hash table.  The leased spaces are classes, too. */
 enum lock_class
 {
-	CLASS_ROW = LOCK_SPACE_ADVISORY_PAIR + 1,	/* of all tables: a fence does not know its space */
+	CLASS_ROW = LOCK_SPACE_ADVISORY_PAIR + 1,	/* of all spaces: a hot row is not in that of its table */
 	CLASS_WHOLE,
 	CLASS_TABLE_FENCE,
 	CLASS_SPACE,
@@ -62,8 +61,7 @@ enum lock_scope
 struct lock_set
 {
 	struct lock_list locks;
-	uint64_t	visited;		/* the next two fields belong to that search */
-	const struct lock *unvisited;
+	uint64_t	visited;		/* the next field belongs to that search */
 	lock_vertex vertex;
 	uint8_t		scope;			/* enum lock_scope */
 };
@@ -95,9 +93,8 @@ struct lock_owner
 	struct lock_list locks;
 	struct lock *waits;
 	unsigned	n_edges;		/* local waits that refer to it */
-	uint64_t	visited;		/* the next two fields belong to that search */
+	uint64_t	visited;		/* the next field belongs to that search */
 	lock_vertex vertex;
-	struct lock_owner *next_to_visit;
 };
 
 /* What one node has in one space */
@@ -137,7 +134,6 @@ struct lock
 	uint64_t	arrival;		/* these two are serial numbers */
 	uint64_t	suspected;		/* 0: no deadlock check is pending */
 	uint64_t	due_ms;			/* fences */
-	uint32_t	timeout_ms;
 	uint8_t		kind;			/* enum lock_kind */
 	uint8_t		node;
 	uint8_t		mode;
@@ -219,11 +215,11 @@ lock_is_leased(const struct lock *l)
 	return lock_space_is_leased(l->resource->item.class);
 }
 
-/* M11 */
+/* M11; of a claim */
 static inline bool
 lock_is_hot(const struct lock *l)
 {
-	return l->space != NULL && l->space->item.key == LOCK_SPACE_HOT_ROWS;
+	return l->space->item.key == LOCK_SPACE_HOT_ROWS;
 }
 
 static inline struct lock_set *
@@ -299,9 +295,5 @@ extern void lock_end_survey(struct lock_server *s);
 
 /* lock_fence.c */
 extern void lock_expire_fences(struct lock_server *s);
-extern void lock_grant_row_fence(struct lock_server *s, struct lock *l);
-/* Except for granted ones on these keys */
-extern void lock_drop_fences(struct lock_server *s, enum lock_kind kind, uint8_t node, uint64_t holder,
-							 const uint64_t *keep, unsigned n_keep);
 
 #endif							/* LOCK_INTERNAL_H */

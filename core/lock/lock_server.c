@@ -84,7 +84,7 @@ close_stream(struct lock_server *s, uint8_t node)
 	n->reset = n->stream;
 	FOR_EACH_LOCK(l, &s->waiting, in_waiting)
 	{
-		if (l->node == node && l->kind == KIND_CLAIM)
+		if (l->node == node)
 			lock_remove(s, l);
 	}
 	s->changed = s->has_output = true;
@@ -524,14 +524,7 @@ lock_server_flush(struct lock_server *s)
 	{
 		s->changed = false;
 		FOR_EACH_LOCK(l, &s->waiting, in_waiting)
-		{
-			if (l->kind == KIND_CLAIM)
-				serve_claim(s, l);
-			else if (!lock_visit_blockers(s, l, any_blocker, NULL))
-				lock_grant_row_fence(s, l);
-			else
-				l->jumps = false;	/* a fence moves up for one pass only */
-		}
+			serve_claim(s, l);
 		lock_check_deadlocks(s);
 	}
 	if (!s->has_output)
@@ -549,5 +542,5 @@ lock_server_next_due(const struct lock_server *s)
 	/* only a waiter cares when exactly a timer ends */
 	if (TAILQ_EMPTY(&s->waiting) && !s->survey_wanted)
 		return UINT64_MAX;
-	return s->due_ms < s->fences_due_ms ? s->due_ms : s->fences_due_ms;
+	return s->due_ms;
 }

@@ -18,8 +18,6 @@ struct lock_server;
 struct lock_server_ops
 {
 	void		(*send) (void *arg, uint8_t to, const struct wire_locks *m);
-	/* Answers a row fence */
-	void		(*fence_granted) (void *arg, uint8_t to, uint64_t ctx, uint64_t index);
 	uint64_t	(*last_index) (void *arg);
 	/* What the node must have applied for this key to pass certification */
 	uint64_t	(*last_conflict) (void *arg, uint8_t node, uint64_t key, uint8_t mode);
@@ -56,8 +54,6 @@ extern void lock_server_confirmed(struct lock_server *s, bool ok);
 
 /* false: refused */
 extern bool lock_fence_tables(struct lock_server *s, uint8_t node, const struct wire_fence *m);
-/* false: not queued, and *why is for the answer */
-extern bool lock_fence_row(struct lock_server *s, uint8_t node, const struct wire_fence *m, uint64_t *why);
 
 /* ---- proposals (lock_entry.c); keys are the entry's ---- */
 
@@ -71,9 +67,9 @@ enum lock_obstacle
 /* The node that has fenced one of its tables, which is *key; else 0 */
 extern uint8_t lock_entry_fenced_by(struct lock_server *s, const struct wire_entry *e, const struct cert_key *keys,
 									uint64_t *key);
-/* M8.  Keys in a mode below least_mode are let through. */
+/* M8 */
 extern enum lock_obstacle lock_entry_obstacle(struct lock_server *s, const struct wire_entry *e,
-											  const struct cert_key *keys, uint8_t least_mode, uint64_t *key);
+											  const struct cert_key *keys, uint64_t *key);
 /* M4 */
 extern void lock_entry_appended(struct lock_server *s, const struct wire_entry *e, const struct cert_key *keys);
 

@@ -321,7 +321,7 @@ lock_remove(struct lock_server *s, struct lock *l)
 static bool
 has_to_queue(const struct lock_server *s, const struct lock *l)
 {
-	bool		queues = l->kind != KIND_CLAIM || l->resource->item.class != CLASS_ROW || lock_is_hot(l);
+	bool		queues = l->resource->item.class != CLASS_ROW || lock_is_hot(l);
 
 	for (const struct lock *own = NULL; (own = lock_next_owned(s, l->owner, l->resource, own)) != NULL;)
 	{
@@ -358,7 +358,7 @@ lock_visit_blockers(struct lock_server *s, const struct lock *l, lock_visitor vi
 	if (visit_groups(s, l->resource->groups, l, true, visit, arg) ||
 		(!l->jumps && has_to_queue(s, l) && visit_groups(s, l->resource->groups, l, false, visit, arg)))
 		return true;
-	if (l->space == NULL || lock_mistake("whole-is-a-key"))
+	if (lock_mistake("whole-is-a-key"))
 		return false;
 	if (l->flags & LOCK_WHOLE)
 		return visit_groups(s, l->space->groups, l, true, visit, arg);

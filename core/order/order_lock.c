@@ -70,15 +70,6 @@ op_send(void *arg, uint8_t to, const struct wire_locks *m)
 	send_locks(o, WIRE_LOCKS_REPLY, to, m);
 }
 
-static void
-op_fence_granted(void *arg, uint8_t to, uint64_t ctx, uint64_t index)
-{
-	struct order *o = arg;
-
-	leader_send_eagerly(o, to);
-	answer_fence(o, to, (struct wire_fence_reply) {o->raft.term, ctx, true, index});
-}
-
 static uint64_t
 op_last_index(void *arg)
 {
@@ -106,7 +97,6 @@ op_revoke(void *arg, uint8_t node)
 
 static const struct lock_server_ops server_ops = {
 	.send = op_send,
-	.fence_granted = op_fence_granted,
 	.last_index = op_last_index,
 	.last_conflict = op_last_conflict,
 	.revoke = op_revoke
@@ -240,8 +230,7 @@ take_fence(struct order *o, struct lock_server *s, const struct wire_msg *m)
 
 	if (s != NULL && f->term == o->raft.term)
 	{
-		if (m->type == WIRE_ROW_FENCE && lock_fence_row(s, m->from, f, &reply.index))
-			return;
+		/* a node of release 1.9 whose ROW_FENCE is refused goes on without it */
 		reply.ok = m->type == WIRE_FENCE && o->raft.transfer_to == 0 && lock_fence_tables(s, m->from, f);
 		if (reply.ok)
 			reply.index = o->raft.last_index;
@@ -296,40 +285,23 @@ order_send_locks(struct order *o, const struct wire_locks *m)
 	send_locks(o, WIRE_LOCKS, order_leader_id(o), m);
 }
 
-static void
-ask_for_fence(struct order *o, uint8_t type, struct wire_fence f, const uint64_t *keys, uint64_t now_ms)
+void
+order_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys, unsigned n,
+			uint32_t timeout_ms, uint64_t now_ms)
 {
 	const uint8_t leader = order_leader_id(o);
 	struct wire_msg m;
 
 	if (now_ms > o->now_ms)
 		o->now_ms = now_ms;
-	f.term = o->raft.term;
-	for (uint32_t i = 0; i < f.n_keys; i++)
-		f.key[i] = keys[i];
-	order_msg_init(o, &m, type, leader);
-	m.u.fence = f;
+	order_msg_init(o, &m, WIRE_FENCE, leader);
+	m.u.fence = (struct wire_fence) {.term = o->raft.term,.holder = holder,.ctx = ctx,.timeout_ms = timeout_ms,.n_keys = n};
+	for (unsigned i = 0; i < n; i++)
+		m.u.fence.key[i] = keys[i];
 	if (!can_reach(o, leader))
 		take_fence(o, NULL, &m);
 	else if (leader == o->opt.raft.id)
 		locks_receive(o, &m);
 	else
 		o->ops.send(o->arg, &m);
-}
-
-void
-order_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys, unsigned n,
-			uint32_t timeout_ms, uint64_t now_ms)
-{
-	ask_for_fence(o, WIRE_FENCE, (struct wire_fence) {.holder = holder,.ctx = ctx,.timeout_ms = timeout_ms,.n_keys = n},
-				  keys, now_ms);
-}
-
-void
-order_row_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys, unsigned n,
-				uint8_t mode, uint32_t timeout_ms, uint64_t now_ms)
-{
-	ask_for_fence(o, WIRE_ROW_FENCE,
-				  (struct wire_fence) {.holder = holder,.ctx = ctx,.timeout_ms = timeout_ms,.n_keys = n,.mode = mode},
-				  keys, now_ms);
 }

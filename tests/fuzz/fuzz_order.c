@@ -638,10 +638,7 @@ step(struct member *m)
 			order_read(m->order, take(m), m->now_ms);
 			for (unsigned k = 0; k < sizeof(keys) / sizeof(keys[0]); k++)
 				keys[k] = take(m) % 8;
-			if (take(m) % 2)
-				order_fence(m->order, take(m) % 4, 1, keys, take(m) % 4, take(m) * 4u, m->now_ms);
-			else
-				order_row_fence(m->order, take(m) % 4, 1, keys, take(m) % 4, take(m) % 4, take(m) * 4u, m->now_ms);
+			order_fence(m->order, take(m) % 4, 1, keys, take(m) % 4, take(m) * 4u, m->now_ms);
 			break;
 		case 10:
 			(void) order_transfer(m->order, take_peer(m), m->now_ms);

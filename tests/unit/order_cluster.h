@@ -21,6 +21,7 @@
 #include <cmocka.h>
 
 #include "base/version.h"
+#include "lock/lock_client.h"
 #include "order/order.h"
 
 #define N_MEMBERS		3
@@ -57,6 +58,7 @@ struct member
 	uint32_t	epoch;
 	uint32_t	release;		/* 0: this one */
 	struct order *order;
+	struct lock_client *locks;	/* only if the test allocates one */
 	struct raft_entry log[MAX_LOG + 1];
 	uint64_t	last;
 	uint64_t	term;
@@ -251,6 +253,26 @@ op_fence_done(void *arg, uint64_t ctx, bool ok, uint64_t index)
 }
 
 static inline void
+op_send_locks(void *arg, const struct wire_locks *locks)
+{
+	order_send_locks(((struct member *) arg)->order, locks);
+}
+
+static inline void
+op_wake(void *arg, uint16_t owner)
+{
+}
+
+static inline void
+op_locks(void *arg, const struct wire_locks *locks)
+{
+	struct member *m = arg;
+
+	if (m->locks != NULL)
+		lock_client_receive(m->locks, &(struct lock_client_ops) {.wake = op_wake}, locks, m->c->now_ms);
+}
+
+static inline void
 op_changed(void *arg)
 {
 	((struct member *) arg)->n_changed++;
@@ -266,6 +288,7 @@ static const struct order_ops cluster_ops = {
 	.decided = op_decided,
 	.read_done = op_read_done,
 	.fence_done = op_fence_done,
+	.locks = op_locks,
 	.changed = op_changed
 };
 
@@ -422,6 +445,9 @@ flush_member(struct cluster *c, struct member *m)
 
 	order_set_local(m->order, &local);
 	order_set_unused(m->order, m->unused);
+	if (m->locks != NULL)
+		(void) lock_client_flush(m->locks, &(struct lock_client_ops) {.send = op_send_locks,.arg = m},
+								 order_lock_term(m->order), NULL, 0, c->now_ms);
 	order_flush(m->order, c->now_ms);
 	if (!m->sync_held && !m->disk_fails)
 		order_persisted(m->order, m->last, c->now_ms);
@@ -465,6 +491,8 @@ settle(struct cluster *c)
 			for (uint8_t b = 1; b <= N_MEMBERS; b++)
 				while (deliver_one(c, a, b))
 					busy = true;
+		for (uint8_t id = 1; id <= N_MEMBERS; id++)
+			busy |= c->member[id].locks != NULL && lock_client_has_output(c->member[id].locks);
 	}
 }
 
@@ -545,6 +573,7 @@ cluster_free(struct cluster *c)
 	for (uint8_t id = 1; id <= N_MEMBERS; id++)
 	{
 		order_free(c->member[id].order);
+		free(c->member[id].locks);
 		cut_log(&c->member[id], 1);
 		for (uint8_t b = 1; b <= N_MEMBERS; b++)
 			lose_frames(&c->link[id][b]);

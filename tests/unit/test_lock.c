@@ -208,10 +208,10 @@ test_loan(void **state)
 	{
 		assert_int_equal(try_lock(2, TABLE, 4, LOCK_BULK), LOCK_HELD);
 		pass(100);
-		assert_int_equal(lock_entry_obstacle(server, &unlocked, &table, CERT_KEY_SHARE, &key), LOCK_OBSTACLE_COVER);
+		assert_int_equal(lock_entry_obstacle(server, &unlocked, &table, &key), LOCK_OBSTACLE_COVER);
 		settle();
 		assert_int_equal(try_lock(2, TABLE, 5, LOCK_BULK), LOCK_HELD);
-		assert_int_equal(lock_entry_obstacle(server, &unlocked, &table, CERT_KEY_SHARE, &key), LOCK_OBSTACLE_NONE);
+		assert_int_equal(lock_entry_obstacle(server, &unlocked, &table, &key), LOCK_OBSTACLE_NONE);
 	}
 }
 

@@ -26,7 +26,6 @@ static struct lock_client *client[NODES + 1];
 static struct lock_client_ops client_ops[NODES + 1];
 static lock_handle handle[MAX_N];
 static unsigned answers;
-static unsigned fences_granted;
 
 /* Of node 1 */
 static struct lock_local_wait waits[8 * MAX_N];
@@ -56,12 +55,6 @@ static void
 end_wait(void *arg, uint16_t owner, uint64_t id, bool deadlock)
 {
 	victims += deadlock;
-}
-
-static void
-fence_granted(void *arg, uint8_t to, uint64_t ctx, uint64_t index)
-{
-	fences_granted++;
 }
 
 static uint64_t
@@ -94,11 +87,11 @@ static void
 start(unsigned n)
 {
 	const struct lock_server_options opt = {.term = TERM,.id = 1,.nodes = 14,.silence_ms = 1000,.lease_ms = 3000};
-	const struct lock_server_ops ops = {to_client, fence_granted, last_index, last_conflict, NULL};
+	const struct lock_server_ops ops = {to_client, last_index, last_conflict, NULL};
 	const size_t bytes = (size_t) n * CLAIM_BYTES;
 
 	now_ms = 1;
-	n_waits = victims = fences_granted = surveys = 0;
+	n_waits = victims = surveys = 0;
 	server = lock_server_create(&opt, &ops, NULL, &now_ms);
 	for (uint8_t id = 1; id <= NODES; id++)
 	{
@@ -286,7 +279,7 @@ commits_that_share_a_row(unsigned n)
 		const struct wire_entry e = {.txid = {.origin = 1,.number = i},.n_keys = 1};
 		uint64_t	obstacle;
 
-		assert_int_equal(lock_entry_obstacle(server, &e, &key, CERT_KEY_SHARE, &obstacle), LOCK_OBSTACLE_NONE);
+		assert_int_equal(lock_entry_obstacle(server, &e, &key, &obstacle), LOCK_OBSTACLE_NONE);
 		lock_entry_appended(server, &e, &key);
 	}
 	exchange();
@@ -294,29 +287,22 @@ commits_that_share_a_row(unsigned n)
 	finish();
 }
 
-static bool
-fence(unsigned holder, unsigned n_keys)
-{
-	const struct wire_fence m = {.holder = holder,.timeout_ms = 100,.mode = CERT_UPDATE,.n_keys = n_keys,.key = {TABLE + holder, ROW}};
-	uint64_t	why = 0;
-
-	return lock_fence_row(server, 1 + holder % NODES, &m, &why);
-}
-
-/* 200 fences, each of whose holders has another, queue behind n claims.  Of n further ones, most find no room. */
+/* The nodes take turns, and all sessions of one share its turn */
 static void
-row_fences(unsigned n)
+hot_row(unsigned n)
 {
 	start(n);
 	for (unsigned i = 0; i < n; i++)
-		hold(1 + i % NODES, i, ROW, CERT_UPDATE);
-	for (unsigned i = 0; i < 200; i++)
-		assert_true(fence(i, 1));
-	exchange();
-	assert_int_equal(fences_granted, 200);
-	for (unsigned i = 0; i < 200 + n; i++)
-		assert_true(fence(i, 2) || i >= 200);
-	exchange();
+	{
+		const struct lock_claim claim = {
+			.space = LOCK_SPACE_HOT_ROWS,.key = ROW,.owner = i,.mode = CERT_UPDATE,.flags = LOCK_OPTIONAL,.lasts_ms = 10
+		};
+
+		handle[i] = lock_acquire(client[1 + i % NODES], &claim);
+	}
+	for (int turn = 0; turn <= NODES; turn++, now_ms += 10)
+		exchange();
+	assert_int_equal(count_in_state(n, 1, NODES, LOCK_EXPIRED), n);
 	finish();
 }
 
@@ -425,7 +411,7 @@ main(void)
 		linear_test(bulk_grants_beside_weak_locks),
 		linear_test(recall_of_many_covers),
 		linear_test(commits_that_share_a_row),
-		linear_test(row_fences),
+		linear_test(hot_row),
 		linear_test(one_long_deadlock),
 		linear_test(many_deadlocks),
 		linear_test(all_upgrade_one_lock),

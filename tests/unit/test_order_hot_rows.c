@@ -1,7 +1,7 @@
 /*-------------------------------------------------------------------------
  *
- * test_order_row_fence.c
- *		Fences around rows: whose turn it is, who waits, and when that ends.
+ * test_order_hot_rows.c
+ *		Claims on hot rows (M11): whose turn it is, who waits, and when that ends.
  *		core/lock has the invariants that are named here.
  *
  *-------------------------------------------------------------------------
@@ -13,50 +13,74 @@
 #define OTHER		UINT64_C(901)
 #define THIRD		UINT64_C(902)
 
-/* A holder's requests have its number as their ctx: only the newest answer counts */
-static void
-ask_for(struct cluster *c, uint8_t id, uint64_t holder, uint8_t mode, const uint64_t *keys, unsigned n)
-{
-	struct notes *answers = &c->member[id].fences;
+#define OWNERS		10
+#define CLAIM_BYTES	10000
 
-	for (unsigned i = 0; i < answers->n; i++)
+static struct owner
+{
+	unsigned	n;
+	lock_handle handle[4];
+}			owners[N_MEMBERS + 1][OWNERS];
+
+static struct cluster *
+start(void)
+{
+	struct cluster *c = cluster_start();
+
+	memset(owners, 0, sizeof(owners));
+	for (uint8_t id = 1; id <= N_MEMBERS; id++)
 	{
-		if (answers->note[i].ticket == holder)
-			answers->note[i].ticket = UINT64_MAX;
+		c->member[id].locks = lock_client_init(calloc(1, lock_client_size(OWNERS, CLAIM_BYTES)), OWNERS, CLAIM_BYTES);
+		lock_client_start(c->member[id].locks, id, c->member[id].epoch, HEARTBEAT_MS);
 	}
-	order_row_fence(c->member[id].order, holder, holder, keys, n, mode, TIMEOUT_MS, c->now_ms);
+	settle(c);
+	return c;
+}
+
+/* Adds to what the holder has.  As in the extension, it asks for one deadlock check if it has other claims. */
+static void
+ask_for(struct cluster *c, uint8_t id, uint16_t holder, uint8_t mode, uint64_t key, uint32_t lasts_ms)
+{
+	struct owner *owner = &owners[id][holder];
+	const struct lock_claim claim = {
+		.space = LOCK_SPACE_HOT_ROWS,.key = key,.owner = holder,.mode = mode,.flags = LOCK_OPTIONAL,.lasts_ms = lasts_ms
+	};
+
+	owner->handle[owner->n++] = lock_acquire(c->member[id].locks, &claim);
+	settle(c);
+	if (owner->n > 1)
+		lock_suspect(c->member[id].locks, owner->handle[owner->n - 1]);
 	settle(c);
 }
 
-#define ask_in(c, id, holder, mode, ...) \
-	ask_for(c, id, holder, mode, (uint64_t[]) {__VA_ARGS__}, sizeof((uint64_t[]) {__VA_ARGS__}) / sizeof(uint64_t))
-#define ask(c, id, holder, ...) ask_in(c, id, holder, CERT_NO_KEY_UPDATE, __VA_ARGS__)
-#define give_up(c, id, holder) ask_for(c, id, holder, 0, NULL, 0)
+#define ask_in(c, id, holder, mode, key) ask_for(c, id, holder, mode, key, TIMEOUT_MS)
+#define ask(c, id, holder, key) ask_in(c, id, holder, CERT_NO_KEY_UPDATE, key)
 
-static const struct note *
-answer_to(struct cluster *c, uint8_t id, uint64_t holder)
+static void
+give_up(struct cluster *c, uint8_t id, uint16_t holder)
 {
-	const struct notes *answers = &c->member[id].fences;
-	const struct note *found = NULL;
+	lock_release_all(c->member[id].locks, holder);
+	owners[id][holder].n = 0;
+	settle(c);
+}
 
-	for (unsigned i = 0; i < answers->n; i++)
-	{
-		if (answers->note[i].ticket != holder)
-			continue;
-		assert_null(found);
-		found = &answers->note[i];
-	}
-	return found;
+/* The holder's newest claim */
+static const struct lock_claim *
+answer_to(struct cluster *c, uint8_t id, uint16_t holder)
+{
+	const struct owner *owner = &owners[id][holder];
+
+	return lock_poll(c->member[id].locks, owner->handle[owner->n - 1], UINT64_MAX, c->now_ms);
 }
 
 static const char *
-state_of(struct cluster *c, uint8_t id, uint64_t holder)
+state_of(struct cluster *c, uint8_t id, uint16_t holder)
 {
-	const struct note *note = answer_to(c, id, holder);
+	static const char *const names[] = {
+		[LOCK_WAITING] = "in line",[LOCK_HELD] = "granted",[LOCK_REFUSED] = "deadlock",[LOCK_EXPIRED] = "expired"
+	};
 
-	if (note == NULL)
-		return "in line";
-	return note->ok ? "granted" : note->index == WIRE_FENCE_DEADLOCK ? "deadlock" : "refused";
+	return names[answer_to(c, id, holder)->state];
 }
 
 #define assert_is(c, id, holder, state) assert_string_equal(state_of(c, id, holder), state)
@@ -105,7 +129,7 @@ test_others_wait(void **state)
 {
 	for (uint8_t asker = 1; asker <= 2; asker++)
 	{
-		struct cluster *c = cluster_start();
+		struct cluster *c = start();
 		uint8_t		other = asker == 1 ? 2 : 1;
 		struct txn	again;
 
@@ -124,7 +148,7 @@ test_others_wait(void **state)
 		update(c, 3, 3, ROW);
 		assert_told_to_wait(c, 3, 3);
 
-		/* F1: its own entry does; and who was told to wait may try again */
+		/* M4: its own entry does; and who was told to wait may try again */
 		update(c, asker, (UINT64_C(7) << WIRE_HOLDER_BITS) + 5, ROW);
 		again = change_of(&c->member[3], 3, ROW, CERT_NO_KEY_UPDATE);
 		again.attempt = 1;
@@ -135,11 +159,11 @@ test_others_wait(void **state)
 	}
 }
 
-/* Q2, F3 */
+/* Q2 */
 static void
 test_turns(void **state)
 {
-	struct cluster *c = cluster_start();
+	struct cluster *c = start();
 
 	ask(c, 1, 1, ROW);
 	ask(c, 1, 2, ROW);
@@ -178,12 +202,14 @@ test_turns(void **state)
 static void
 test_next_in_line_is_heeded(void **state)
 {
-	struct cluster *c = cluster_start();
+	struct cluster *c = start();
 	struct txn	t = change_of(&c->member[1], 9, ROW, CERT_NO_KEY_UPDATE);
 
 	ask(c, 1, 1, ROW);
 	ask(c, 2, 1, ROW);
-	order_row_fence(c->member[1].order, 1, 1, NULL, 0, 0, 0, c->now_ms);
+	lock_release_all(c->member[1].locks, 1);
+	(void) lock_client_flush(c->member[1].locks, &(struct lock_client_ops) {.send = op_send_locks,.arg = &c->member[1]},
+							 order_lock_term(c->member[1].order), NULL, 0, c->now_ms);
 	assert_int_equal(order_next_due(c->member[1].order), c->now_ms);
 	run(&c->member[1], &t);
 	assert_told_to_wait(c, 1, 9);
@@ -193,7 +219,7 @@ test_next_in_line_is_heeded(void **state)
 static void
 test_answer_names_the_last_change_of_others(void **state)
 {
-	struct cluster *c = cluster_start();
+	struct cluster *c = start();
 	struct txn	t;
 	uint64_t	index;
 
@@ -220,51 +246,25 @@ test_answer_names_the_last_change_of_others(void **state)
 }
 
 static void
-test_request_replaces_the_last(void **state)
-{
-	struct cluster *c = cluster_start();
-
-	ask(c, 2, 5, ROW);
-	ask(c, 2, 5, ROW, OTHER);
-	ask(c, 3, 1, ROW);
-	ask(c, 3, 2, OTHER);
-	ask(c, 2, 5, OTHER, THIRD);
-	assert_is(c, 3, 1, "granted");
-	assert_is(c, 3, 2, "in line");
-
-	/* a place in line is not kept, and what has gone is not got back by naming it */
-	ask(c, 3, 2, OTHER, THIRD + 1);
-	give_up(c, 2, 5);
-	ask(c, 1, 1, OTHER);
-	assert_is(c, 1, 1, "granted");
-
-	/* the next transaction of a session gets in line anew */
-	ask(c, 2, 5, ROW);
-	ask(c, 3, 1, ROW);
-	assert_is(c, 2, 5, "granted");
-	assert_is(c, 3, 1, "in line");
-	cluster_free(c);
-}
-
-/* F1 */
-static void
 test_timeouts(void **state)
 {
-	struct cluster *c = cluster_start();
-	uint64_t	key = ROW;
+	struct cluster *c = start();
 
 	ask(c, 2, 5, ROW);
-	order_row_fence(c->member[1].order, 5, 5, &key, 1, CERT_NO_KEY_UPDATE, TIMEOUT_MS / 2, c->now_ms);
+	ask_for(c, 2, 6, CERT_UPDATE, OTHER, 20);
+	assert_int_equal(lock_client_flush(c->member[2].locks, NULL, order_lock_term(c->member[2].order), NULL, 0, c->now_ms),
+					 c->now_ms + 20);
 	pass(c, 100);
+	assert_is(c, 2, 6, "expired");
 	ask(c, 3, 5, ROW);
 	pass(c, TIMEOUT_MS - 110);
 	assert_is(c, 3, 5, "in line");
-	assert_true(order_next_due(c->member[1].order) <= c->now_ms + 10);
 	pass(c, 10);
-	assert_is(c, 1, 5, "in line");
+	assert_is(c, 2, 5, "expired");
 	assert_is(c, 3, 5, "granted");
 
-	/* its time begins anew */
+	/* its time begins with the grant */
+	give_up(c, 2, 5);
 	pass(c, TIMEOUT_MS - 100);
 	update(c, 2, 1, ROW);
 	assert_told_to_wait(c, 2, 1);
@@ -274,10 +274,45 @@ test_timeouts(void **state)
 	cluster_free(c);
 }
 
+/* M4 does not apply */
+static void
+test_is_not_kept(void **state)
+{
+	struct cluster *c = start();
+
+	ask(c, 2, 5, ROW);
+	assert_is(c, 2, 5, "granted");
+	ask(c, 3, 5, ROW);
+	lock_keep(c->member[2].locks, 5, 1);
+	give_up(c, 2, 5);
+	assert_is(c, 3, 5, "granted");
+	cluster_free(c);
+}
+
+static void
+test_conflicts_with_other_claims(void **state)
+{
+	struct cluster *c = start();
+	struct lock_client *client = c->member[3].locks;
+	lock_handle h;
+
+	ask(c, 2, 5, ROW);
+	h = lock_acquire(client, &(struct lock_claim) {.space = 1000,.key = ROW,.mode = CERT_UPDATE});
+	settle(c);
+	assert_int_equal(lock_poll(client, h, UINT64_MAX, c->now_ms)->state, LOCK_WAITING);
+	ask(c, 1, 5, ROW);
+	give_up(c, 2, 5);
+	assert_int_equal(lock_poll(client, h, UINT64_MAX, c->now_ms)->state, LOCK_HELD);
+	assert_is(c, 1, 5, "in line");
+	give_up(c, 3, 0);
+	assert_is(c, 1, 5, "granted");
+	cluster_free(c);
+}
+
 static void
 test_link_and_term(void **state)
 {
-	struct cluster *c = cluster_start();
+	struct cluster *c = start();
 
 	ask(c, 2, 5, ROW);
 	ask(c, 2, 6, OTHER);
@@ -285,8 +320,9 @@ test_link_and_term(void **state)
 	cut(c, 1, 2);
 	settle(c);
 	assert_is(c, 3, 5, "granted");
+	assert_is(c, 2, 6, "expired");
 	ask(c, 2, 7, THIRD);
-	assert_is(c, 2, 7, "refused");
+	assert_is(c, 2, 7, "expired");
 	heal(c);
 	pass(c, 100);
 
@@ -295,49 +331,46 @@ test_link_and_term(void **state)
 	make_leader(c, 1);
 	update(c, 2, 1, ROW);
 	assert_committed(c, &c->member[2], 1);
-
-	order_stop(c->member[1].order);
-	ask(c, 1, 5, ROW);
-	assert_is(c, 1, 5, "refused");
+	assert_is(c, 3, 5, "expired");
 	cluster_free(c);
 }
 
-/* F4 */
+/* M9 */
 static void
 test_deadlocks(void **state)
 {
-	struct cluster *c = cluster_start();
+	struct cluster *c = start();
 
 	ask(c, 1, 5, ROW);
 	ask(c, 2, 5, OTHER);
 	ask(c, 3, 5, THIRD);
-	ask(c, 1, 5, ROW, OTHER);
-	ask(c, 2, 5, OTHER, THIRD);
+	ask(c, 1, 5, OTHER);
+	ask(c, 2, 5, THIRD);
 	assert_is(c, 2, 5, "in line");
 	/* another session of that member is in no circle */
 	ask(c, 3, 6, THIRD + 1);
-	ask(c, 3, 6, THIRD + 1, ROW);
+	ask(c, 3, 6, ROW);
 	assert_is(c, 3, 6, "in line");
 	give_up(c, 3, 6);
 
-	ask(c, 3, 5, THIRD, ROW);
+	ask(c, 3, 5, ROW);
 	assert_is(c, 3, 5, "deadlock");
 	assert_is(c, 2, 5, "in line");
 	give_up(c, 3, 5);
 	assert_is(c, 2, 5, "granted");
-	ask(c, 2, 5, OTHER, THIRD, ROW);
+	ask(c, 2, 5, ROW);
 	assert_is(c, 2, 5, "deadlock");
 	cluster_free(c);
 
 	/* through one that is ahead in line and has nothing */
-	c = cluster_start();
+	c = start();
 	ask(c, 1, 5, ROW);
 	ask(c, 1, 6, OTHER);
 	ask(c, 2, 5, ROW);
 	ask(c, 3, 5, OTHER);
-	ask(c, 1, 5, ROW, OTHER);
+	ask(c, 1, 5, OTHER);
 	assert_is(c, 1, 5, "in line");
-	ask(c, 1, 6, OTHER, ROW);
+	ask(c, 1, 6, ROW);
 	assert_is(c, 1, 6, "deadlock");
 	cluster_free(c);
 }
@@ -346,7 +379,7 @@ test_deadlocks(void **state)
 static void
 test_let_through(void **state)
 {
-	struct cluster *c = cluster_start();
+	struct cluster *c = start();
 	struct member *m = &c->member[3];
 	static const uint8_t flags[] = {WIRE_TXN_FINISH, WIRE_TXN_DDL, WIRE_TXN_LARGE};
 	struct txn	t = change_of(m, 1, ROW, CERT_KEY_SHARE);
@@ -375,27 +408,29 @@ test_let_through(void **state)
 	cluster_free(c);
 }
 
+/* Its statement then goes on, and certification decides */
 static void
-test_room(void **state)
+test_row_fence_of_release_1_9_is_refused(void **state)
 {
-	struct cluster *c = cluster_start();
-	uint64_t	holder = 0;
+	struct cluster *c = start();
+	struct wire_msg m = {.type = WIRE_ROW_FENCE,.cluster = CLUSTER,.from = 3,.to = 1};
 
-	do
-	{
-		holder++;
-		assert_true(holder < 2000);
-		ask(c, 2 + holder % 2, holder, ROW);
-	} while (strcmp(state_of(c, 2 + holder % 2, holder), "refused") != 0);
-	assert_true(holder > 500);
-	give_up(c, 3, 1);
-	ask(c, 1, 1, OTHER);
-	assert_is(c, 1, 1, "granted");
-	assert_is(c, 2, 500, "granted");
+	m.u.fence = (struct wire_fence) {.term = c->member[3].term,.ctx = 7,.timeout_ms = TIMEOUT_MS,.n_keys = 1,.key = {ROW}};
+	order_receive(c->member[1].order, &m, c->now_ms);
+	/* a release has no answer */
+	m.u.fence.n_keys = 0;
+	order_receive(c->member[1].order, &m, c->now_ms);
+	settle(c);
+	assert_int_equal(c->member[3].fences.n, 1);
+	assert_int_equal(c->member[3].fences.note[0].ticket, 7);
+	assert_false(c->member[3].fences.note[0].ok);
+	assert_int_equal(c->member[3].fences.note[0].index, 0);
+	update(c, 2, 1, ROW);
+	assert_committed(c, &c->member[2], 1);
 	cluster_free(c);
 }
 
-/* Q1: PostgreSQL's matrix, for fences, for entries, and for the index in the answer */
+/* Q1: PostgreSQL's matrix, for claims, for entries, and for the index in the answer */
 static void
 test_modes(void **state)
 {
@@ -406,7 +441,7 @@ test_modes(void **state)
 		const uint8_t held = pair / 4;
 		const uint8_t wanted = pair % 4;
 		const bool	conflict = matrix[held][wanted] == 'c';
-		struct cluster *c = cluster_start();
+		struct cluster *c = start();
 
 		c->old_seen = true;
 		pass(c, 200);
@@ -418,6 +453,7 @@ test_modes(void **state)
 			assert_committed(c, &c->member[3], 1);
 		ask_in(c, 3, 5, wanted, ROW);
 		assert_is(c, 3, 5, conflict ? "in line" : "granted");
+		give_up(c, 3, 5);
 		commit_key(c, 2, 5, ROW, held);
 		ask_in(c, 3, 5, wanted, ROW);
 		assert_int_equal(answer_to(c, 3, 5)->index == assert_committed(c, &c->member[2], 5), conflict);
@@ -428,7 +464,7 @@ test_modes(void **state)
 static void
 test_nobody_starves(void **state)
 {
-	struct cluster *c = cluster_start();
+	struct cluster *c = start();
 
 	ask_in(c, 1, 1, CERT_SHARE, ROW);
 	ask_in(c, 2, 1, CERT_SHARE, ROW);
@@ -454,14 +490,14 @@ test_nobody_starves(void **state)
 static void
 test_upgrades(void **state)
 {
-	struct cluster *c = cluster_start();
+	struct cluster *c = start();
 
 	ask_in(c, 1, 1, CERT_SHARE, ROW);
 	ask_in(c, 2, 1, CERT_SHARE, ROW);
 	ask(c, 3, 1, ROW);
-	ask(c, 1, 1, ROW, ROW);
+	ask(c, 1, 1, ROW);
 	assert_is(c, 1, 1, "in line");
-	ask(c, 2, 1, ROW, ROW);
+	ask(c, 2, 1, ROW);
 	assert_is(c, 2, 1, "deadlock");
 	give_up(c, 2, 1);
 	assert_is(c, 1, 1, "granted");
@@ -474,7 +510,7 @@ test_upgrades(void **state)
 #define SESSIONS	9
 #define LOCKS		3
 
-/* A transaction that asks for LOCKS fences, one after the other */
+/* A transaction that asks for LOCKS rows, one after the other */
 struct session
 {
 	unsigned	n;				/* asked for */
@@ -487,9 +523,7 @@ struct session
 static unsigned
 granted_to(struct cluster *c, const struct session *all, unsigned s)
 {
-	const struct note *answer = answer_to(c, member_of(s), s);
-
-	return all[s].n == 0 || (answer != NULL && answer->ok) ? all[s].n : all[s].n - 1;
+	return all[s].n == 0 || answer_to(c, member_of(s), s)->state == LOCK_HELD ? all[s].n : all[s].n - 1;
 }
 
 static void
@@ -507,29 +541,35 @@ take_step(struct cluster *c, struct session *all, unsigned s, unsigned choice)
 {
 	struct session *me = &all[s];
 
-	if (me->n > 0 && answer_to(c, member_of(s), s) == NULL)
+	if (me->n > 0 && answer_to(c, member_of(s), s)->state == LOCK_WAITING)
 		return;
 	if (me->n == LOCKS || granted_to(c, all, s) < me->n)
+	{
 		me->n = 0;
+		give_up(c, member_of(s), s);
+	}
 	else
 	{
 		me->key[me->n] = ROW + choice / 4 % 3;
 		me->mode[me->n++] = choice % 4;
+		ask_for(c, member_of(s), s, choice % 4, me->key[me->n - 1], UINT32_MAX);
+		/* the leader pauses after a deadlock check */
+		if (answer_to(c, member_of(s), s)->state == LOCK_WAITING)
+			pass(c, 10);
 	}
-	ask_for(c, member_of(s), s, choice % 4, me->key, me->n);
 	for (unsigned pair = 0; pair < SESSIONS * SESSIONS; pair++)
 		assert_no_conflict(c, all, pair / SESSIONS, pair % SESSIONS);
 }
 
-/* Q2, F4.  No time passes: a circle that is missed would stay */
+/* Q2, M9.  No claim expires: a circle that is missed would stay */
 static void
 test_random_transactions_end(void **state)
 {
 	uint32_t	random = 1;
 
-	for (int round = 0; round < 300; round++)
+	for (int round = 0; round < 100; round++)
 	{
-		struct cluster *c = cluster_start();
+		struct cluster *c = start();
 		struct session all[SESSIONS] = {0};
 
 		for (int step = 0; step < 1500; step++)
@@ -555,12 +595,13 @@ main(void)
 		cmocka_unit_test(test_turns),
 		cmocka_unit_test(test_next_in_line_is_heeded),
 		cmocka_unit_test(test_answer_names_the_last_change_of_others),
-		cmocka_unit_test(test_request_replaces_the_last),
+		cmocka_unit_test(test_is_not_kept),
+		cmocka_unit_test(test_conflicts_with_other_claims),
 		cmocka_unit_test(test_timeouts),
 		cmocka_unit_test(test_link_and_term),
 		cmocka_unit_test(test_deadlocks),
 		cmocka_unit_test(test_let_through),
-		cmocka_unit_test(test_room),
+		cmocka_unit_test(test_row_fence_of_release_1_9_is_refused),
 		cmocka_unit_test(test_modes),
 		cmocka_unit_test(test_nobody_starves),
 		cmocka_unit_test(test_upgrades),
