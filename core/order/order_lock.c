@@ -295,7 +295,9 @@ order_fence(struct order *o, uint64_t holder, uint64_t ctx, const uint64_t *keys
 	if (now_ms > o->now_ms)
 		o->now_ms = now_ms;
 	order_msg_init(o, &m, WIRE_FENCE, leader);
-	m.u.fence = (struct wire_fence) {.term = o->raft.term,.holder = holder,.ctx = ctx,.timeout_ms = timeout_ms,.n_keys = n};
+	m.u.fence = (struct wire_fence) {
+		.term = o->raft.term,.holder = holder,.ctx = ctx,.timeout_ms = timeout_ms,.n_keys = n
+	};
 	for (unsigned i = 0; i < n; i++)
 		m.u.fence.key[i] = keys[i];
 	if (!can_reach(o, leader))

@@ -252,7 +252,7 @@ test_timeouts(void **state)
 
 	ask(c, 2, 5, ROW);
 	ask_for(c, 2, 6, CERT_UPDATE, OTHER, 20);
-	assert_int_equal(lock_client_flush(c->member[2].locks, NULL, order_lock_term(c->member[2].order), NULL, 0, c->now_ms),
+	assert_int_equal(lock_client_flush(c->member[2].locks, NULL, c->member[2].term, NULL, 0, c->now_ms),
 					 c->now_ms + 20);
 	pass(c, 100);
 	assert_is(c, 2, 6, "expired");
@@ -415,7 +415,7 @@ test_row_fence_of_release_1_9_is_refused(void **state)
 	struct cluster *c = start();
 	struct wire_msg m = {.type = WIRE_ROW_FENCE,.cluster = CLUSTER,.from = 3,.to = 1};
 
-	m.u.fence = (struct wire_fence) {.term = c->member[3].term,.ctx = 7,.timeout_ms = TIMEOUT_MS,.n_keys = 1,.key = {ROW}};
+	m.u.fence = (struct wire_fence) {.term = c->member[3].term,.ctx = 7,.timeout_ms = 100,.n_keys = 1,.key = {ROW}};
 	order_receive(c->member[1].order, &m, c->now_ms);
 	/* a release has no answer */
 	m.u.fence.n_keys = 0;

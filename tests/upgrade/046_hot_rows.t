@@ -19,7 +19,8 @@ my $OLD = 3;
 my $c = MtmRelease->of('1.9')->cluster(set => ['multimaster.heartbeat_recv_timeout=5s']);
 my $rows = 0;
 
-$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL DEFAULT 0); INSERT INTO t SELECT generate_series(1, 20)');
+$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL DEFAULT 0)');
+$c->query(1, 'INSERT INTO t SELECT generate_series(1, 20)');
 for my $node (1, 2)
 {
 	$c->stop($node);
@@ -77,7 +78,7 @@ for my $case ([ $OLD, 'a leader of 1.9' ], [ 1, 'a leader of this release' ])
 		my $state = $second->state(add($id, 10));
 		$c->sync;
 		is_deeply([ $first->state('COMMIT'), $state ], $old_is_first ? [ '40001', '' ] : [ '', '40001' ],
-			"$which: node $OLD neither waits nor is waited for, and fails as the " . ($old_is_first ? 'first' : 'second'));
+			"$which: node $second->{node} does not wait for node $first->{node}, and node $OLD fails");
 		is_deeply(values_of($id), [ ($old_is_first ? 10 : 1) x 3 ], 'the other one counts');
 	}
 
@@ -96,7 +97,8 @@ for my $case ([ $OLD, 'a leader of 1.9' ], [ 1, 'a leader of this release' ])
 		poll_until(sub { value(1, $id) >= 1000 }) or die "the counter does not advance\n";
 		my @results = $load->stop;
 		note("node $_->{node}: $_->{commits} commits, $_->{failures} failures") for @results;
-		is_deeply(values_of($id), [ (sum(map { $_->{commits} } @results)) x 3 ], "$which: each acknowledged increment counts once");
+		is_deeply(values_of($id), [ (sum(map { $_->{commits} } @results)) x 3 ],
+			"$which: each acknowledged increment counts once");
 		cmp_ok($_->{failures}, '<', $_->{commits} / 4, "few increments of node $_->{node} fail")
 			for grep { $leader == $OLD || $_->{node} != $OLD } @results;
 	}

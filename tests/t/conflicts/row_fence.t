@@ -226,7 +226,8 @@ $c->set_leader(1);
 	my $other = $c->session(3);
 	ok(waits($other, add($kept)), 'but no others');
 	is($c->query(1, 'SELECT count(*) FROM mtm.locks'), 0, 'mtm.locks shows neither the lock nor the wait');
-	is($c->query(3, "SELECT wait_event FROM mtm.waits WHERE pid = $other->{backend}"), 'MultimasterHotRow', 'the wait has its name');
+	is($c->query(3, "SELECT wait_event FROM mtm.waits WHERE pid = $other->{backend}"), 'MultimasterHotRow',
+		'the wait has its name');
 	is($holder->state('COMMIT') . $other->received_state, '40001', 'the holder wins');
 }
 
@@ -234,7 +235,8 @@ $c->set_leader(1);
 	my $id = new_row();
 	my $holder = begin(loser(2, $id), "SELECT FROM t WHERE id = $id FOR UPDATE");
 	my $always = $c->session(3, setup => ['SET multimaster.lock_waits = always']);
-	is($always->state(locked($id, 'UPDATE NOWAIT')), '55P03', 'with lock_waits = always, a hot row is locked like any other');
+	is($always->state(locked($id, 'UPDATE NOWAIT')), '55P03',
+		'with lock_waits = always, a hot row is locked like any other');
 	$holder->query($_) for add($id), "PREPARE TRANSACTION 'holder'";
 	$c->query(2, "ROLLBACK PREPARED 'holder'");
 	is($always->state(add($id)), '', 'PREPARE TRANSACTION leaves no lock behind');
