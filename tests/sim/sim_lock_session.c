@@ -153,6 +153,9 @@ acquire(struct session *s, struct claim *c)
 			counts.deadlocks++;
 			end(s);
 			break;
+		case LOCK_EXPIRED:
+			violation("a lock that is not on a hot row has expired");
+			break;
 	}
 }
 
