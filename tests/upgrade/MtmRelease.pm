@@ -1,11 +1,14 @@
 # Earlier releases, built from the repository's history, and the present build, each
 # in a copy of PostgreSQL of its own: nothing depends on what is installed.
 #
-#	my $old = MtmRelease->oldest;			# or ->of('1.4'); or ->released, a list
+#	my $old = MtmRelease->of('1.4');		# or ->previous; or ->selected, a list
 #	my $new = MtmRelease->present;
 #	$old->{version}, $old->{bin}, $old->{mtm}, $old->{tree}
+#	$old->is_since('1.7')
 #	my $c = $old->cluster(proxy => 1);		# MtmCluster on that release
 #	$new->start($c, 2);						# starts node 2 with this release
+#
+# MTM_TEST_RELEASES selects the releases: "all", or versions with commas between them.  The default is the last one.
 #
 # PostgreSQL finds its libraries and scripts relative to its programs, so a copy of
 # its directories below another root is a complete installation.  What was compiled
@@ -21,6 +24,8 @@ use Exporter 'import';
 use Fcntl ':flock';
 use File::Basename qw(basename dirname);
 use File::Path qw(make_path remove_tree);
+use List::Util qw(uniq);
+use Test::More ();
 
 use MtmCluster ();
 use MtmServer qw(short_tempdir);
@@ -49,24 +54,51 @@ sub _all_commits
 	return map { [split] } grep { /^\d/ } <$f>;
 }
 
-# The oldest and the last two; MTM_TEST_RELEASES=all: every one
-sub _commits
+sub _commit
 {
-	my @all = _all_commits();
-	return @all if @all <= 3 || ($ENV{MTM_TEST_RELEASES} // '') eq 'all';
-	return @all[ 0, -2, -1 ];
+	my ($version) = @_;
+	my ($release) = grep { $_->[0] eq $version } _all_commits() or die "there is no release $version\n";
+	return $release;
 }
 
-# '', or why earlier releases can't be built here
+sub _last_version { return (_all_commits())[-1][0]; }
+
+# The versions that a value of MTM_TEST_RELEASES stands for
+sub _versions
+{
+	my ($list) = @_;
+	return _last_version() if !$list;
+	return map { $_->[0] } $list eq 'all' ? _all_commits() : map { _commit($_) } split /,/, $list;
+}
+
+sub _is_since
+{
+	my ($version, $since) = @_;
+	my ($have, $wanted) = map { pack 'n*', split /\./ } $version, $since;
+	return $have ge $wanted;
+}
+
+# '', or why this PostgreSQL cannot run the release
+sub _unsupported
+{
+	my ($version) = @_;
+	my ($first, $last) = split /-/, _commit($version)->[2];
+	my $major = MtmCluster::postgres_version();
+	return $major >= $first && $major <= $last ? '' : "release $version needs PostgreSQL $first to $last";
+}
+
+# '', or why earlier releases can't be built here.  Also looks at the PostgreSQL versions that the given ones need.
 sub why_not
 {
+	my (@versions) = @_;
 	for (_all_commits())
 	{
 		my ($version, $commit) = @$_;
-		my ($code) = MtmCluster::run_program('git', '-c', 'safe.directory=*', '-C', $top, 'cat-file', '-e', "$commit^{tree}");
-		return "release $version can't be built: the history has no commit $commit (a whole clone has it)" if $code != 0;
+		my ($code) = MtmCluster::run_program('git', '-c', 'safe.directory=*', '-C', $top, 'cat-file', '-e',
+			"$commit^{tree}");
+		return "release $version can't be built: the history has no commit $commit (a whole clone has it)" if $code;
 	}
-	return '';
+	return join ', ', grep { $_ ne '' } map { _unsupported($_) } @versions;
 }
 
 # The compiled tree of a commit.  Without optimization: that takes a third of the time.
@@ -134,34 +166,36 @@ sub _install
 sub of
 {
 	my ($class, $version, $commit) = @_;
-	my ($release) = defined $commit ? [ $version, $commit ] : grep { $_->[0] eq $version } _all_commits()
-		or die "there is no release $version\n";
-	return $installed{$version} //= _install($version, _build(@$release), _installed());
+	return $installed{$version} //= _install($version, _build($version, $commit // _commit($version)->[1]), _installed());
 }
 
-sub released
+sub previous { my ($class) = @_; return $class->of(_last_version()); }
+
+# The selected releases, from the given one on.  Each that this PostgreSQL cannot run is a skipped assertion.
+sub selected
 {
-	my ($class) = @_;
-	return map { $class->of($_->[0]) } _commits();
+	my ($class, $since) = @_;
+	my @versions = grep { _is_since($_, $since // '0') } _versions($ENV{MTM_TEST_RELEASES});
+	my $builder = Test::More->builder;
+
+	$builder->skip("no release since $since is selected") if !@versions;
+	$builder->skip($_) for grep { $_ ne '' } map { _unsupported($_) } @versions;
+	return map { $class->of($_) } grep { !_unsupported($_) } @versions;
 }
 
-# For slow tests, which leave the releases in between to the soak
-sub released_for_slow_test
-{
-	my ($class) = @_;
-	my @all = $class->released;
-	return $ENV{MTM_TEST_RELEASES} ? @all : @all[ 0, -1 ];
-}
+sub released { my ($class) = @_; return $class->selected; }
+sub released_for_slow_test { my ($class) = @_; return $class->selected; }
 
-# tests/run compiles them before any test starts.  Without the history, the tests say what is missing.
+# tests/run compiles them before any test starts, and passes the values that its tests have for MTM_TEST_RELEASES.
+# Without the history, the tests say what is missing.
 sub build
 {
+	my ($class, @lists) = @_;
 	return if why_not();
-	_build(@$_) for _commits();
+	@lists = $ENV{MTM_TEST_RELEASES} if !@lists;
+	_build(@{ _commit($_) }) for grep { !_unsupported($_) } uniq map { _versions($_) } @lists;
 	return;
 }
-
-sub oldest { my ($class) = @_; return ($class->released)[0]; }
 
 sub present
 {
@@ -203,11 +237,14 @@ sub default_version
 	return (join('', <$f>) =~ /^default_version = '([^']+)'/m)[0];
 }
 
-# A cluster whose servers run this release
+sub is_since { my ($self, $version) = @_; return _is_since($self->{version}, $version); }
+
+# A cluster whose servers run this release.  Its own mtm creates it, since the present one refuses old servers.
 sub cluster
 {
 	my ($self, %options) = @_;
 	local $ENV{PGBIN} = $self->{bin};
+	local *MtmCluster::_mtm = sub { _run($self->{mtm}, @_) };
 	return MtmCluster->new(cluster => 'relaxed', %options);
 }
 
