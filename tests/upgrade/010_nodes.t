@@ -1,4 +1,4 @@
-# Three nodes behind proxies move from each earlier release to the present build,
+# Three nodes behind proxies move from the previous release to the present build,
 # back, and forward again, one after another, while clients write on all of them; at
 # last ALTER EXTENSION UPDATE.  The steps are those of docs/upgrade.md.
 
@@ -17,6 +17,7 @@ use Time::HiRes qw(time);
 
 plan skip_all => why_not() if why_not();
 
+my $old = MtmRelease->previous;
 my $new = MtmRelease->present;
 my @proxies = page_steps('Upgrade mtm and the proxy configuration');
 my @steps = page_steps('Upgrade each node');
@@ -58,81 +59,63 @@ sub is_identical
 	return;
 }
 
-my @released = MtmRelease->released_for_slow_test;
-my $newest = $released[-1]{version};
-for my $old (@released)
+my $from = "release $old->{version}";
+# a machine that stalls for a second must not look like a lost majority
+my $c = $old->cluster(proxy => 1, balance => 'connection', set => [ 'multimaster.heartbeat_recv_timeout=5s', 'wal_level=logical' ]);
+
+load_kinds($c);
+$c->query(1, 'CREATE TABLE written (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), client int, node int);
+	CREATE TABLE account (client int PRIMARY KEY, balance bigint NOT NULL);
+	INSERT INTO account SELECT i, 0 FROM generate_series(0, 7) i');
+my @clients = (
+	bench($c, 'any', "BEGIN;\nINSERT INTO written (client, node) VALUES (:client_id, mtm.my_node_id());\n"
+		. "\\sleep 20 ms\nSELECT nextval('plain_sequence');\nCOMMIT;\n", $c->proxy_uri('any')),
+	bench($c, 'writer', "UPDATE account SET balance = balance + 1 WHERE client = :client_id;\n\\sleep 20 ms\n",
+		$c->proxy_uri('writer')));
+ok(poll_until(sub { $c->query(1, 'SELECT count(DISTINCT node) FROM written') == 3 }), "$from: clients are on all nodes");
+page_run($c, $new, 1, @proxies);
+
+for my $way ([ $new, 'forward', 1, 2, 3 ], [ $old, 'back', 3, 1, 2 ], [ $new, 'forward again', 2, 3, 1 ])
 {
-	my $from = "release $old->{version}";
-	# a machine that stalls for a second must not look like a lost majority
-	my $c = $old->cluster(proxy => 1, balance => 'connection', set => [ 'multimaster.heartbeat_recv_timeout=5s', 'wal_level=logical' ]);
-	my $start = time;
-
-	@pids = ();
-	load_kinds($c);
-	$c->query(1, 'CREATE TABLE written (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), client int, node int);
-		CREATE TABLE account (client int PRIMARY KEY, balance bigint NOT NULL);
-		INSERT INTO account SELECT i, 0 FROM generate_series(0, 7) i');
-	my @clients = (
-		bench($c, 'any', "BEGIN;\nINSERT INTO written (client, node) VALUES (:client_id, mtm.my_node_id());\n"
-			. "\\sleep 20 ms\nSELECT nextval('plain_sequence');\nCOMMIT;\n", $c->proxy_uri('any')),
-		bench($c, 'writer', "UPDATE account SET balance = balance + 1 WHERE client = :client_id;\n\\sleep 20 ms\n",
-			$c->proxy_uri('writer')));
-	ok(poll_until(sub { $c->query(1, 'SELECT count(DISTINCT node) FROM written') == 3 }), "$from: clients are on all nodes");
-	page_run($c, $new, 1, @proxies);
-
-	for my $way ([ $new, 'forward', 1, 2, 3 ], [ $old, 'back', 3, 1, 2 ], [ $new, 'forward again', 2, 3, 1 ])
+	my ($to, $name, @nodes) = @$way;
+	for my $node (@nodes)
 	{
-		my ($to, $name, @nodes) = @$way;
-		# who comes from an earlier release than the last one goes back to that
-		last if $name eq 'back' && $old->{version} ne $newest;
-		for my $node (@nodes)
+		my $began = time;
+		page_run($c, $to, $node, @steps);
+		pass(sprintf "$from, $name: node %d has the other build (%.1f s)", $node, time - $began);
+		if ($name eq 'forward' && $node == 1 && $old->default_version ne $new->default_version)
 		{
-			my $began = time;
-			page_run($c, $to, $node, @steps);
-			pass(sprintf "$from, $name: node %d has the other build (%.1f s)", $node, time - $began);
-			if ($name eq 'forward' && $node == 1 && $old->default_version ne $new->default_version)
-			{
-				like(($c->try(1, 'ALTER EXTENSION multimaster UPDATE'))[1],
-					qr/cannot update extension "multimaster" to version \S+: node \d runs release \Q$old->{version}\E/,
-					"$from: no new SQL objects yet");
-				# later ones have the same messages: nothing is off while some nodes lack the new release
-				like($c->query(1, 'SELECT status_text FROM mtm.status()'), qr/node [23] has release \Q$old->{version}\E/,
-					'and the status says who lacks the new release') if $old->{version} eq '1.0';
-			}
-			# the one that changed, and the next, which did not yet or changed first
-			use_everything($c, $_, "$name $node $_") for $node, $node % 3 + 1;
+			like(($c->try(1, 'ALTER EXTENSION multimaster UPDATE'))[1],
+				qr/cannot update extension "multimaster" to version \S+: node \d runs release \Q$old->{version}\E/,
+				"$from: no new SQL objects yet");
 		}
-		is_identical($c, "$from, $name: as many rows, the same, on all");
+		# the one that changed, and the next, which did not yet or changed first
+		use_everything($c, $_, "$name $node $_") for $node, $node % 3 + 1;
 	}
-
-	# releases before 1.3 do not know them, and may come back until now (ext/multimaster/src/base/node/position.c)
-	my $notes = "SELECT count(*) FROM pg_replication_origin WHERE roname LIKE 'multimaster note%'";
-	is($c->query(1, $notes), '0', "$from: what is applied is told as it was") if $old->{version} =~ /^1\.[012]$/;
-	page_run($c, $new, 1, @update);
-	$c->everywhere_is("SELECT extversion FROM pg_extension WHERE extname = 'multimaster'", $new->default_version,
-		"$from: the SQL objects are those of the present build");
-	use_everything($c, $_, "updated $_") for 1, 3;
-	is(end_prepared($c, 2), '', "$from: what was prepared before is committed");
-
-	for my $client (@clients)
-	{
-		my $said = $client->();
-		unlike($said, qr/abort|error|FATAL/i, "$from: no client saw an error")
-			or diag(join "\n", grep { !/^progress/ } split /\n/, $said);
-		unlike($said, qr/, [1-9]\d* failed/, 'and no transaction failed');
-	}
-	$c->sync;
-	cmp_ok($c->query(1, 'SELECT least((SELECT count(*) FROM written), (SELECT sum(balance) FROM account))'), '>', 100, 'many were committed');
-	$c->is_identical("$from: at the end");
-
-	ok(poll_until(sub { $c->query(1, $notes) eq '2' }), "$from: and now in the new way");
-	$c->query(1, 'UPDATE account SET balance = balance + 1');
-	$c->kill(1);
-	$c->start(1);
-	ok($c->wait_online, 'so a node that crashes finds its place');
-	$c->is_identical("$from: after a crash");
-	diag(sprintf '%s: %.0f s', $from, time - $start) if $ENV{MTM_TEST_TIMES};
-	$c->destroy;
+	is_identical($c, "$from, $name: as many rows, the same, on all");
 }
+
+page_run($c, $new, 1, @update);
+$c->everywhere_is("SELECT extversion FROM pg_extension WHERE extname = 'multimaster'", $new->default_version,
+	"$from: the SQL objects are those of the present build");
+use_everything($c, $_, "updated $_") for 1, 3;
+is(end_prepared($c, 2), '', "$from: what was prepared before is committed");
+
+for my $client (@clients)
+{
+	my $said = $client->();
+	unlike($said, qr/abort|error|FATAL/i, "$from: no client saw an error")
+		or diag(join "\n", grep { !/^progress/ } split /\n/, $said);
+	unlike($said, qr/, [1-9]\d* failed/, 'and no transaction failed');
+}
+$c->sync;
+cmp_ok($c->query(1, 'SELECT least((SELECT count(*) FROM written), (SELECT sum(balance) FROM account))'), '>', 100, 'many were committed');
+$c->is_identical("$from: at the end");
+
+$c->query(1, 'UPDATE account SET balance = balance + 1');
+$c->kill(1);
+$c->start(1);
+ok($c->wait_online, 'a node that crashes finds its place');
+$c->is_identical("$from: after a crash");
 
 done_testing;

@@ -1,4 +1,4 @@
-# A rolling upgrade from the last release, with a writer on every node and DDL between the steps.
+# A rolling upgrade from the previous release in each mode, with a writer on every node and DDL between the steps.
 # The oracle is what the writers were told.  Their sessions stay open across the extension's update.
 
 use strict;
@@ -17,7 +17,7 @@ use Time::HiRes qw(sleep);
 plan skip_all => why_not() if why_not();
 
 my $new = MtmRelease->present;
-my $old = (MtmRelease->released)[-1];
+my $old = MtmRelease->previous;
 
 # Logs the ID and the outcome of each transaction: "I" after a commit, otherwise the SQLSTATE or "lost"
 sub start_writer

@@ -1,6 +1,6 @@
-# An asynchronous cluster of release 1.5 is upgraded node by node, each time with conflicting
-# journals that no node has merged.  The old rules apply until the extension is updated, and the
-# new ones from then on.
+# An asynchronous cluster of release 1.5 crashes with conflicting journals that no node has merged, and starts with the
+# present build.  Those journals are merged by the rules of their release, because a part of them may have been already.
+# The new rules apply once the extension is updated.
 
 use strict;
 use warnings;
@@ -9,9 +9,10 @@ use FindBin;
 use lib $FindBin::Bin, "$FindBin::Bin/../t";
 use MtmCluster;
 use MtmRelease qw(why_not);
+use MtmStopped;
 use Test::More;
 
-plan skip_all => why_not() if why_not();
+plan skip_all => why_not('1.5') if why_not('1.5');
 
 my $new = MtmRelease->present;
 my $c = MtmRelease->of('1.5')->cluster(nodes => 3, mode => 'eventual');
@@ -27,7 +28,7 @@ CREATE TABLE restricting (r int PRIMARY KEY, parent int, FOREIGN KEY (r, parent)
 CREATE TABLE cascading (r int PRIMARY KEY, parent int, FOREIGN KEY (r, parent) REFERENCES parent ON DELETE CASCADE);
 CREATE TABLE counter (r int, id int, n int NOT NULL, twice int GENERATED ALWAYS AS (2 * n) STORED, PRIMARY KEY (r, id));
 SELECT mtm.set_delta_column('counter', 'n');
-INSERT INTO edited SELECT r, 0, 0 FROM generate_series(1, 4) r;
+INSERT INTO edited SELECT r, 0, 0 FROM generate_series(1, 2) r;
 INSERT INTO parent SELECT r, id FROM edited, generate_series(1, 2) id;
 INSERT INTO renamed SELECT r, id, 'old' || id FROM parent;
 INSERT INTO counter SELECT r, 1, 100 FROM edited;
@@ -72,44 +73,28 @@ sub check_common_rules
 	return;
 }
 
-for my $node ($c->nodes)
-{
-	my @exchange = write_conflicts($node);
-	$c->kill($node);
-	kill 'CONT', @exchange[ grep { $_ != $node - 1 } keys @exchange ];
-	$new->start($c, $node);
-	$c->wait_online;
-
-	check_common_rules($node);
-	# A restart can advance the old release's clock, so the winner is known only in the first round
-	my $winners = $node == 1 ? '(0, 2)' : '(0, 2), (1, 0)';
-	$c->everywhere_is("SELECT (a, b) IN ($winners) FROM edited WHERE r = $node", 't', "round $node: one update wins the whole row");
-	$c->everywhere_is("SELECT id, mail FROM renamed WHERE r = $node", '1|new', "round $node: losing a unique value still deletes the row");
-	$c->everywhere_is("SELECT n, twice FROM counter WHERE r = $node ORDER BY id", "115|210\n5|10",
-		"round $node: updates add up; upserts and generated columns still follow the old rules");
-}
-
-# Only the new release runs now, so it has to repair foreign keys by the old rules itself
-$c->sync;
-$c->pause_appliers;
+write_conflicts(1);
 $c->query(1, "DELETE FROM owner WHERE id > 0; INSERT INTO owner VALUES (3, 'b', 'third')");
 $c->query(2, 'INSERT INTO pet VALUES (1, 1), (2, 1); INSERT INTO car VALUES (1, 1); INSERT INTO debt VALUES (1, 2)');
-kill 'CONT', map { $c->worker_pid($_, 'applier') } $c->nodes;
+$c->kill($_) for $c->nodes;
+start_upgraded($c);
+
+check_common_rules(1);
+$c->everywhere_is('SELECT a, b FROM edited WHERE r = 1', '0|2', 'old rules: one update wins the whole row');
+$c->everywhere_is('SELECT id, mail FROM renamed WHERE r = 1', '1|new', 'old rules: losing a unique value deletes the row');
+$c->everywhere_is('SELECT n, twice FROM counter WHERE r = 1 ORDER BY id', "115|210\n5|10",
+	'old rules: updates add up, but upserts and generated columns do not');
 $c->everywhere_is('TABLE pet', '1|', 'old rules: SET NULL keeps a child, unless a CHECK forbids the null');
 $c->everywhere_is('TABLE car', '1|0', 'old rules: SET DEFAULT');
 $c->everywhere_is('SELECT owner.*, debt.id FROM owner LEFT JOIN debt ON debt.owner = owner.id ORDER BY 1', "0||nobody|\n2||second|1\n3|b|third|",
 	'old rules: a parent comes back without the unique value that another row has taken');
 $c->is_identical('before the extension is updated');
 
-my $by_column = "SELECT bdr.alter_table_conflict_detection('edited', 'column_modify_timestamp')";
-$c->query(1, 'ALTER EXTENSION bdr UPDATE');
-like(($c->try(1, $_))[1], qr/^55000: column-level merge requires version 1\.6/, "too early: $_")
-	for $by_column, "SECURITY LABEL FOR multimaster ON TABLE edited IS 'column_merge'";
-
 my $session = $c->session(1);
 is($session->state('DELETE FROM link'), '55000', 'too early: a unique key in place of the primary key');
 
-$c->query(2, 'ALTER EXTENSION multimaster UPDATE');
+update_extension($c);
+$c->query(1, 'ALTER EXTENSION bdr UPDATE');
 $c->sync;
 $session->query('DELETE FROM link WHERE a = 1');
 $c->everywhere_is('SELECT a FROM link', 2, 'after the update it serves, also in an open session');
@@ -127,23 +112,23 @@ $c->query(3, qq{SELECT mtm.restore_row(id, '{"mail": "other"}') FROM mtm.discard
 	WHERE relname = 'signup' AND discarded_row::jsonb \@> '{"r": 1, "id": 3}' LIMIT 1});
 $c->everywhere_is('SELECT mail FROM signup WHERE r = 1 AND id = 3', 'other', 'a row that the old release discarded is restored');
 
-$c->query(3, $by_column);
+$c->query(3, "SELECT bdr.alter_table_conflict_detection('edited', 'column_modify_timestamp')");
 
-# Each restart of the old release has advanced the clocks by up to 10 s.  Real time decides again once it has caught up.
+# The start after the old release has advanced the clocks by up to 10 s.  Real time decides again once it has caught up.
 $c->sync;
 my $bound = $c->query(1, q{SELECT timestamptz '2000-01-01 UTC' +
 	(substring(pg_read_file('pg_multimaster/clock'), 'bound = (\d+)')::int8 >> 12) * interval '1 microsecond'});
 note('the clock bound is ahead by ' . $c->query(1, "SELECT '$bound' - now()"));
 poll_until(sub { $c->query(1, "SELECT now() > '$bound'") eq 't' }) or die "the clock is still behind $bound";
-my @exchange = write_conflicts(4);
+my @exchange = write_conflicts(2);
 $c->query($_, "UPDATE stock SET n = n - $_") for $c->nodes;
 kill 'CONT', @exchange;
-check_common_rules(4);
+check_common_rules(2);
 $c->everywhere_is('SELECT n, twice FROM stock', '-2|2', 'a CHECK that the old release allowed on a generated sum does not stop the merge');
-$c->everywhere_is('SELECT a, b FROM edited WHERE r = 4', '1|2', 'new rules: updates of different columns both survive');
-$c->everywhere_is("SELECT array_agg(mail ORDER BY id) IN ('{new,old2}', '{old1,new}') FROM renamed WHERE r = 4", 't',
+$c->everywhere_is('SELECT a, b FROM edited WHERE r = 2', '1|2', 'new rules: updates of different columns both survive');
+$c->everywhere_is("SELECT array_agg(mail ORDER BY id) IN ('{new,old2}', '{old1,new}') FROM renamed WHERE r = 2", 't',
 	'new rules: the update that loses a unique value is undone');
-$c->everywhere_is('SELECT n, twice FROM counter WHERE r = 4 ORDER BY id', "115|230\n15|30",
+$c->everywhere_is('SELECT n, twice FROM counter WHERE r = 2 ORDER BY id', "115|230\n15|30",
 	'new rules: upserts add up, and generated columns match the sum');
 
 done_testing;

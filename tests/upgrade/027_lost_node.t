@@ -1,5 +1,5 @@
-# An asynchronous cluster of release 1.5 loses a node in the middle of a DDL statement, before the extension is
-# updated.  The update needs all members, so the new release has to remove that node by the old rules.
+# An asynchronous cluster of release 1.5 loses a node in the middle of a DDL statement.  The others are stopped, and start
+# with the present build.  The update of the extension needs all members, so that has to remove the node by the old rules.
 
 use strict;
 use warnings;
@@ -8,21 +8,15 @@ use FindBin;
 use lib $FindBin::Bin, "$FindBin::Bin/../t";
 use MtmCluster;
 use MtmRelease qw(why_not);
+use MtmStopped;
 use Test::More;
 
-plan skip_all => why_not() if why_not();
+plan skip_all => why_not('1.5') if why_not('1.5');
 
-my $new = MtmRelease->present;
 my $c = MtmRelease->of('1.5')->cluster(nodes => 3, mode => 'eventual');
 
-$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY)');
+$c->query(1, 'CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0)');
 $c->sync;
-for my $node (1, 2)
-{
-	$c->stop($node);
-	$new->start($c, $node);
-}
-$c->wait_online or timed_out('the nodes did not come back');
 
 sub on_survivors { my ($sql) = @_; return join ' ', map { $c->query($_, $sql) } 1, 2; }
 
@@ -39,17 +33,19 @@ poll_until(sub { $lost->query("SELECT count(*) FROM pg_stat_activity WHERE wait_
 	or timed_out('node 3 did not get the statement');
 $c->kill(3);
 is($migration->received_state, '08007', 'the outcome of the statement is unknown');
+$c->stop($_) for 1, 2;
+start_upgraded($c, 1, 2);
 is(on_survivors("SELECT count(*) FROM mtm.statements WHERE state = 'stored'"), '1 1', 'and the others cannot find it out');
 
 is(($c->try(1, "SELECT mtm.part_node('node3', force => true)"))[1], '', 'the lost node is removed');
-is(($c->try($_, "SET statement_timeout = '$TIMEOUT s'; INSERT INTO t VALUES ($_)"))[1], '', "node $_ takes writes again") for 1, 2;
 $c->sync(1, 2);
-is(on_survivors('SELECT array_agg(t ORDER BY id) FROM t'), '{(1),(2)} {(1),(2)}', 'the statement has happened on neither');
+is(on_survivors('SELECT array_agg(t) FROM t'), '{(0)} {(0)}', 'the statement has happened on neither');
 
-$c->query(2, 'ALTER EXTENSION multimaster UPDATE');
+update_extension($c);
+is(($c->try($_, "SET statement_timeout = '$TIMEOUT s'; INSERT INTO t VALUES ($_)"))[1], '', "node $_ takes writes again") for 1, 2;
 $c->sync(1, 2);
 $c->query(2, 'ALTER TABLE t ADD v int DEFAULT 7');
 $c->sync(1, 2);
-is(on_survivors('SELECT sum(v) FROM t'), '14 14', 'it can be repeated after the update');
+is(on_survivors('SELECT sum(v) FROM t'), '21 21', 'it can be repeated after the update');
 
 done_testing;

@@ -162,11 +162,10 @@ sub _install
 		__PACKAGE__;
 }
 
-# One that brought no new SQL objects has no line in "releases", and needs its commit
 sub of
 {
-	my ($class, $version, $commit) = @_;
-	return $installed{$version} //= _install($version, _build($version, $commit // _commit($version)->[1]), _installed());
+	my ($class, $version) = @_;
+	return $installed{$version} //= _install($version, _build(@{ _commit($version) }), _installed());
 }
 
 sub previous { my ($class) = @_; return $class->of(_last_version()); }
@@ -182,9 +181,6 @@ sub selected
 	$builder->skip($_) for grep { $_ ne '' } map { _unsupported($_) } @versions;
 	return map { $class->of($_) } grep { !_unsupported($_) } @versions;
 }
-
-sub released { my ($class) = @_; return $class->selected; }
-sub released_for_slow_test { my ($class) = @_; return $class->selected; }
 
 # tests/run compiles them before any test starts, and passes the values that its tests have for MTM_TEST_RELEASES.
 # Without the history, the tests say what is missing.
