@@ -41,7 +41,7 @@ is(($c->try(1, "SELECT mtm.part_node('node3', force => true)"))[1], '', 'the los
 $c->sync(1, 2);
 is(on_survivors('SELECT array_agg(t) FROM t'), '{(0)} {(0)}', 'the statement has happened on neither');
 
-update_extension($c);
+update_extension($c, 1, 2);
 is(($c->try($_, "SET statement_timeout = '$TIMEOUT s'; INSERT INTO t VALUES ($_)"))[1], '', "node $_ takes writes again") for 1, 2;
 $c->sync(1, 2);
 $c->query(2, 'ALTER TABLE t ADD v int DEFAULT 7');

@@ -307,8 +307,6 @@ push @cases, {
 		$publisher->query($publish);
 		arrives($m->{databases}{$_}, $publisher, "$from: every row of subscription $_ arrives once") for qw(s shop);
 		ok($c->query(2, 'SELECT count(*) FROM mtm.origin_progress'), "$from: the position is in the present table");
-		unlike(join('', map { $c->log($_) } $c->nodes), qr/ERROR: .*mtm\.origin_progress/,
-			"$from: which no worker has used before it existed");
 		$m->{databases}{shop}->query(1, 'DROP SUBSCRIPTION shop');
 
 		# Without a progress row, the function sets the local origin, as for a subscription that is older than its cluster.
@@ -429,15 +427,21 @@ for my $old (MtmRelease->selected)
 
 	# First, because it waits for prepared transactions
 	$c->query(3, "SELECT pg_create_logical_replication_slot('consumer', 'test_decoding')");
+	my $worker_errors;
 	run_cases($c, $old, [
 		'all_up',
 		sub { $c->sync; $c->set_leader(1); $c->stop(3) },
 		'missed', 'last',
 		sub { $c->stop },
 		'all_down',
-		sub { start_upgraded($c); $c->sync },
+		sub { $worker_errors = watch_workers($c); start_upgraded($c); $c->sync },
 		'started',
-		sub { update_extension($c) },
+		sub {
+			like(($c->try(3, 'DELETE FROM ledger'))[1], qr/^55000: .*ALTER EXTENSION multimaster UPDATE/s,
+				"$from: writes wait for the update") if !$old->is_since('1.9');
+			update_extension($c);
+			is($worker_errors->(), '', "$from: no background worker has logged an error");
+		},
 		'updated' ], @cases);
 
 	$c->everywhere_is("SELECT extversion FROM pg_extension WHERE extname = 'multimaster'", $new->default_version,

@@ -160,6 +160,7 @@ for my $old (MtmRelease->selected('1.2'))
 	$from = "release $old->{version}";
 	my $c = $old->cluster(mode => 'eventual');
 
+	my $worker_errors;
 	run_cases($c, $old, [
 		'all_up',
 		sub { $c->sync },
@@ -172,9 +173,14 @@ for my $old (MtmRelease->selected('1.2'))
 		'second',
 		sub { $c->stop(2) },
 		'all_down',
-		sub { start_upgraded($c) },
+		sub { $worker_errors = watch_workers($c); start_upgraded($c) },
 		'started',
-		sub { update_extension($c) },
+		sub {
+			like(($c->try(3, 'DELETE FROM ledger'))[1], qr/^55000: .*ALTER EXTENSION multimaster UPDATE/s,
+				"$from: writes wait for the update") if !$old->is_since('1.9');
+			update_extension($c);
+			is($worker_errors->(), '', "$from: no background worker has logged an error");
+		},
 		'updated' ], @cases);
 
 	$c->everywhere_is("SELECT extversion FROM pg_extension WHERE extname = 'multimaster'", $new->default_version,

@@ -2,6 +2,7 @@
 #
 #	start_upgraded($c);				# the stopped servers start with the present build
 #	update_extension($c);
+#	my $errors = watch_workers($c);	# ->() returns the errors that background workers have logged since
 #	run_cases($c, $old, \@phases, @cases);
 #
 # Starting a cluster takes longer than most cases, so they share one.  A case is a hash with a name, the first and the
@@ -19,8 +20,8 @@ use MtmCluster;
 use MtmPage;
 use MtmRelease;
 
-our @EXPORT = qw(start_upgraded update_extension run_cases create_gate open_gate start_index_build
-	check_index_build);
+our @EXPORT = qw(start_upgraded update_extension watch_workers run_cases create_gate open_gate
+	start_index_build check_index_build);
 
 sub start_upgraded
 {
@@ -34,13 +35,22 @@ sub start_upgraded
 
 sub update_extension
 {
-	my ($c) = @_;
+	my ($c, @members) = @_;
 	my $new = MtmRelease->present;
 	page_run($c->home, $new, 1, page_steps('Update the extension'));
 	poll_until(sub {
 		$c->query(1, "SELECT extversion FROM pg_extension WHERE extname = 'multimaster'") eq $new->default_version;
 	}) or timed_out('the database does not follow the update of its home');
+	$c->sync(@members);
 	return;
+}
+
+# The prefix of a client's lines has its user and database after the process ID.
+sub watch_workers
+{
+	my ($c) = @_;
+	my %start = map { $_ => length $c->log($_) } $c->nodes;
+	return sub { join "\n", map { substr($c->log($_), $start{$_}) =~ /\[\d+\] (ERROR: .*)/g } $c->nodes };
 }
 
 sub _applies
