@@ -141,6 +141,28 @@ sub _installed
 	return { bin => _pg('bindir'), lib => _pg('pkglibdir'), share => _pg('sharedir') };
 }
 
+# conda-forge's programs do not find their directories relative to themselves, so a copy would load the extension that
+# is installed in the original.  They have room after each path, for conda to write another one there.  We do the same.
+sub _relocate
+{
+	my ($program, $root, @directories) = @_;
+	my $room = "\0" x length $root;
+
+	open my $f, '+<:raw', $program or die "$program: $!";
+	my $code = do { local $/; <$f> };
+	$code =~ s/\Q$_\E\0$room/$root$_\0/g for @directories;
+	seek $f, 0, 0;
+	print $f $code;
+	close $f or die "$program: $!";
+	return;
+}
+
+sub _is_relocated
+{
+	my ($bin, $lib, $share) = @_;
+	return _run("$bin/pg_config", '--pkglibdir', '--sharedir') eq "$lib\n$share";
+}
+
 # A copy of a PostgreSQL with the extensions of a tree
 sub _install
 {
@@ -153,6 +175,11 @@ sub _install
 		my $dir = $from->{$what};
 		make_path("$root$dir");
 		_run('cp', '-a', (grep { !m{/(?:bitcode|pgxs)$} } glob(($from->{below} // '') . "$dir/*")), "$root$dir/");
+	}
+	if (-e "$bin/pg_config" && !_is_relocated($bin, $lib, $share))
+	{
+		_relocate("$bin/$_", $root, @$from{qw(lib share)}) for qw(postgres pg_config);
+		die "the copy of PostgreSQL in $root does not use its own files\n" if !_is_relocated($bin, $lib, $share);
 	}
 	unlink glob("$lib/{multimaster,referee,bdr}.so"), glob("$share/extension/{multimaster,referee,bdr}*");
 	_run('cp', glob("$tree/ext/*/*.so"), "$lib/");
