@@ -81,7 +81,8 @@ start_upgraded($c);
 
 check_common_rules(1);
 $c->everywhere_is('SELECT a, b FROM edited WHERE r = 1', '0|2', 'old rules: one update wins the whole row');
-$c->everywhere_is('SELECT id, mail FROM renamed WHERE r = 1', '1|new', 'old rules: losing a unique value deletes the row');
+$c->everywhere_is('SELECT id, mail FROM renamed WHERE r = 1', '1|new',
+	'old rules: losing a unique value deletes the row');
 $c->everywhere_is('SELECT n, twice FROM counter WHERE r = 1 ORDER BY id', "115|210\n5|10",
 	'old rules: updates add up, but upserts and generated columns do not');
 $c->everywhere_is('TABLE pet', '1|', 'old rules: SET NULL keeps a child, unless a CHECK forbids the null');

@@ -1,5 +1,6 @@
-# An asynchronous cluster of release 1.5 loses a node in the middle of a DDL statement.  The others are stopped, and start
-# with the present build.  The update of the extension needs all members, so that has to remove the node by the old rules.
+# An asynchronous cluster of release 1.5 loses a node in the middle of a DDL statement.  The others are stopped, and
+# start with the present build.  The update of the extension needs all members, so that has to remove the node by the
+# old rules.
 
 use strict;
 use warnings;
@@ -42,7 +43,8 @@ $c->sync(1, 2);
 is(on_survivors('SELECT array_agg(t) FROM t'), '{(0)} {(0)}', 'the statement has happened on neither');
 
 update_extension($c, 1, 2);
-is(($c->try($_, "SET statement_timeout = '$TIMEOUT s'; INSERT INTO t VALUES ($_)"))[1], '', "node $_ takes writes again") for 1, 2;
+is(($c->try($_, "SET statement_timeout = '$TIMEOUT s'; INSERT INTO t VALUES ($_)"))[1], '',
+	"node $_ takes writes again") for 1, 2;
 $c->sync(1, 2);
 $c->query(2, 'ALTER TABLE t ADD v int DEFAULT 7');
 $c->sync(1, 2);

@@ -58,7 +58,8 @@ push @cases, {
 	started => sub {
 		my ($c, $old, $m) = @_;
 		my $r = $m->{receipt};
-		$c->everywhere_is('SELECT * FROM ledger ORDER BY id', "1|10|$r->{1}|added\n3|10|$r->{3}|changed\n4|14|$r->{4}|added",
+		$c->everywhere_is('SELECT * FROM ledger ORDER BY id',
+			"1|10|$r->{1}|added\n3|10|$r->{3}|changed\n4|14|$r->{4}|added",
 			"$from: the acknowledged rows");
 		$c->everywhere_is('SELECT count(*), sum(id), sum(length(s)) FROM large', '20000|200010000|4000000',
 			"$from: a large transaction");
@@ -72,7 +73,8 @@ push @cases, {
 };
 
 # The session that has written them reads them on the earlier release, and the test keeps the result.
-my $contents = join ' UNION ALL ', map { "SELECT '$_', count(*), md5(string_agg(t::text, '' ORDER BY t::text)) FROM $_ t" }
+my $contents = join ' UNION ALL ',
+	map { "SELECT '$_', count(*), md5(string_agg(t::text, '' ORDER BY t::text)) FROM $_ t" }
 	qw(kinds parts summary parent child keyless used);
 $contents .= " UNION ALL SELECT 'objects', count(*), md5(string_agg(lo_get(oid), '' ORDER BY oid))"
 	. ' FROM pg_largeobject_metadata';
@@ -134,7 +136,8 @@ push @cases, {
 	},
 	started => sub {
 		my ($c) = @_;
-		$c->everywhere_is('SELECT gid FROM pg_prepared_xacts ORDER BY 1', "early\nlate\nopen while servers change\nundone",
+		$c->everywhere_is('SELECT gid FROM pg_prepared_xacts ORDER BY 1',
+			"early\nlate\nopen while servers change\nundone",
 			"$from: the transactions are still prepared");
 		$c->query(3, "COMMIT PREPARED 'early'");
 		$c->query(1, "ROLLBACK PREPARED 'undone'");
@@ -196,18 +199,21 @@ push @cases, {
 	missed => sub {
 		my ($c, $old, $m) = @_;
 		$c->query(1, 'CREATE EXTENSION seeded');
-		@$m{qw(type table)} = split /\|/, $c->query(1, "SELECT 'seeded_type'::regtype::oid, 'seeded_table'::regclass::oid");
+		@$m{qw(type table)} = split /\|/,
+			$c->query(1, "SELECT 'seeded_type'::regtype::oid, 'seeded_table'::regclass::oid");
 	},
 	started => sub {
 		my ($c, $old, $m) = @_;
 		my $table = "SELECT 'seeded_table'::regclass::oid";
-		$c->everywhere_is("SELECT 'seeded_type'::regtype::oid", $m->{type}, "$from: a type has the OID that it was given");
+		$c->everywhere_is("SELECT 'seeded_type'::regtype::oid", $m->{type},
+			"$from: a type has the OID that it was given");
 		return $c->everywhere_is($table, $m->{table}, "$from: and so has a table") if $old->is_since('1.8');
-		$c->everywhere_is("$table < x'40000000'::int::oid", 't', "$from: the OID of a table is not derived from the seed");
+		$c->everywhere_is("$table < x'40000000'::int::oid", 't',
+			"$from: the OID of a table is not derived from the seed");
 	},
 };
 
-# Before 1.9, an entry names a row of a table with a temporal key by all its columns.
+# Before 1.9, an entry names a row of a table with a temporal key by all its columns, and says so itself.
 push @cases, {
 	name => 'a temporal key',
 	since => '1.8',
@@ -252,8 +258,10 @@ SQL
 		my ($c) = @_;
 		$c->query(1, 'INSERT INTO outbox VALUES (2)');
 		$c->sync;
-		is($c->query(3, "SELECT substring(data, 'content:(.*)') FROM pg_logical_slot_peek_changes('consumer', NULL, NULL)
-			WHERE data LIKE 'message:%prefix: outbox%'"), "row 1\nrow 2", "$from: a consumer on node 3 gets each message once");
+		is($c->query(3, "SELECT substring(data, 'content:(.*)')
+			FROM pg_logical_slot_peek_changes('consumer', NULL, NULL)
+			WHERE data LIKE 'message:%prefix: outbox%'"), "row 1\nrow 2",
+			"$from: a consumer on node 3 gets each message once");
 		$c->query(3, "SELECT pg_drop_replication_slot('consumer')");
 	},
 };
@@ -309,7 +317,8 @@ push @cases, {
 		ok($c->query(2, 'SELECT count(*) FROM mtm.origin_progress'), "$from: the position is in the present table");
 		$m->{databases}{shop}->query(1, 'DROP SUBSCRIPTION shop');
 
-		# Without a progress row, the function sets the local origin, as for a subscription that is older than its cluster.
+		# Without a progress row, the function sets the local origin, as for a subscription that is older than its
+		# cluster.
 		my $advance = "SELECT pg_replication_origin_advance('pg_' || oid, '%s') FROM pg_subscription";
 		$c->query(1, 'ALTER SUBSCRIPTION s DISABLE');
 		poll_until(sub { !grep { $c->query($_, 'SELECT count(pid) FROM pg_stat_subscription') } $c->nodes })
@@ -321,7 +330,8 @@ push @cases, {
 			sprintf($advance, $publisher->query('SELECT pg_current_wal_lsn()')), 'ALTER SUBSCRIPTION s ENABLE';
 		$publisher->query($publish);
 		arrives($c, $publisher, "$from: the position goes back behind the local origin");
-		is($publisher->query("SELECT confirmed_flush_lsn < 'F/0' FROM pg_replication_slots"), 't', '... which is not confirmed');
+		is($publisher->query("SELECT confirmed_flush_lsn < 'F/0' FROM pg_replication_slots"), 't',
+			'... which is not confirmed');
 		$c->query(1, 'DROP SUBSCRIPTION s');
 		$publisher->close;
 		$m->{server}->destroy;
@@ -340,8 +350,10 @@ push @cases, {
 		my $write = "SELECT pg_replication_origin_session_setup('old'); INSERT INTO imported VALUES (1)";
 		like(($c->try(1, $write))[1], qr/^0A000: .* exists only on this node/, "$from: an old origin is local");
 		$c->query(2, "SELECT pg_replication_origin_create('old'), pg_replication_origin_drop('old')");
-		is($c->query(1, "SELECT pg_replication_origin_progress('old', true)"), '1/1', '... and outlasts a new one of its name');
-		poll_until(sub { !($c->try(1, "SELECT pg_replication_origin_drop('old'), pg_replication_origin_create('old')"))[1] });
+		is($c->query(1, "SELECT pg_replication_origin_progress('old', true)"), '1/1',
+			'... and outlasts a new one of its name');
+		my $again = "SELECT pg_replication_origin_drop('old'), pg_replication_origin_create('old')";
+		poll_until(sub { !($c->try(1, $again))[1] });
 		$c->sync;
 		$c->query(3, $write);
 		$c->everywhere_is('TABLE imported', 1, '... when it is created again, its sessions can write');
@@ -381,14 +393,16 @@ push @cases, {
 	until => '1.5',
 	all_up => sub {
 		my ($c) = @_;
-		$c->query(1, 'CREATE ROLE app; CREATE TYPE empty AS ENUM (); CREATE TABLE spread (e empty) PARTITION BY HASH (e)');
+		$c->query(1, 'CREATE ROLE app; CREATE TYPE empty AS ENUM ();
+			CREATE TABLE spread (e empty) PARTITION BY HASH (e)');
 		$c->sync;
 		$c->query(3, "SET allow_system_table_mods = on; UPDATE pg_authid SET rolconnlimit = 2 WHERE rolname = 'app'");
 	},
 	updated => sub {
 		my ($c) = @_;
 		$c->everywhere_is('SELECT count(*) FROM mtm.collations', 1, "$from: the update records the default collation");
-		ok(poll_until(sub { $c->query(1, 'SELECT count(*) FROM mtm.mismatches()') == 2 }), "$from: the check runs by itself");
+		ok(poll_until(sub { $c->query(1, 'SELECT count(*) FROM mtm.mismatches()') == 2 }),
+			"$from: the check runs by itself");
 		my ($code, $text) = $c->command('status', '-d', $c->uri(1));
 		is($code, 8, "$from: the status reports differences");
 		like($text, qr/Node 3 has different roles than node 1: role app.*CONNECTION LIMIT 2/s, '... in the roles');
@@ -409,7 +423,8 @@ push @cases, {
 		my $increments = 0;
 		my $increment = sub { $increments += $c->query(1, 'UPDATE ledger SET v = v + 1 WHERE id = 11 RETURNING 1') };
 
-		ok(poll_until(sub { $increment->(); $c->query(1, $notes) eq '2' }), "$from: the position is kept in the present way");
+		ok(poll_until(sub { $increment->(); $c->query(1, $notes) eq '2' }),
+			"$from: the position is kept in the present way");
 		$increment->();
 		$c->kill(1);
 		start_upgraded($c, 1);

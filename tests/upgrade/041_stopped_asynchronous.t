@@ -101,14 +101,17 @@ SQL
 	missed => sub { $_[0]->query($_, 'UPDATE counter SET n = n + 1') for 1, 2 },
 	first => sub {
 		$_[0]->query(1, $_) for 'UPDATE counter SET n = n + 10', 'UPDATE edited SET v = 1 WHERE id = 1',
-			'DELETE FROM edited WHERE id = 2', 'INSERT INTO edited VALUES (3, 1)', "INSERT INTO signup VALUES (1, 'same')",
+			'DELETE FROM edited WHERE id = 2', 'INSERT INTO edited VALUES (3, 1)',
+			"INSERT INTO signup VALUES (1, 'same')",
 			'INSERT INTO no_key VALUES (1, 1)', 'DELETE FROM parent', 'UPDATE emptied SET id = id';
 	},
 	second => sub {
 		my ($c) = @_;
 		is($c->query(2, 'SELECT n FROM counter'), 2, "$from: node 2 has not merged the last changes of node 1");
-		$c->query(2, $_) for 'UPDATE counter SET n = n + 100', 'UPDATE edited SET v = 2', 'INSERT INTO edited VALUES (3, 2)',
-			"INSERT INTO signup VALUES (2, 'same')", 'INSERT INTO no_key VALUES (1, 2)', 'INSERT INTO child VALUES (1, 1)',
+		$c->query(2, $_) for 'UPDATE counter SET n = n + 100', 'UPDATE edited SET v = 2',
+			'INSERT INTO edited VALUES (3, 2)',
+			"INSERT INTO signup VALUES (2, 'same')", 'INSERT INTO no_key VALUES (1, 2)',
+			'INSERT INTO child VALUES (1, 1)',
 			'TRUNCATE emptied, emptied';
 	},
 	started => sub {
@@ -141,7 +144,8 @@ push @cases, {
 	updated => sub {
 		my ($c) = @_;
 		$c->query(1, $_) for 'REINDEX TABLE CONCURRENTLY named', 'UPDATE named SET id = 2';
-		$c->everywhere_is("SELECT count(DISTINCT (key, key2)) FROM mtm.row_versions1 WHERE relation = 'named'::regclass", 1,
+		$c->everywhere_is(
+			"SELECT count(DISTINCT (key, key2)) FROM mtm.row_versions1 WHERE relation = 'named'::regclass", 1,
 			"$from: a row keeps its key through the update and a REINDEX");
 	},
 };

@@ -32,7 +32,8 @@ sub is_refused
 	poll_until(sub { ($problem) = $c->try_anyway($node, $sql); $problem ne '' });
 	like($problem, qr/\Q$title\E is refused because it runs release 1\.8.*\b1\.9\b/s,
 		"$name: node $node names member $member, its release and the remedy");
-	like($c->log($node), qr/refusing node $member, which runs release 1\.8.*\n.*HINT: .*\b1\.9\b/, '... also in its log');
+	like($c->log($node), qr/refusing node $member, which runs release 1\.8.*\n.*HINT: .*\b1\.9\b/,
+		'... also in its log');
 	return;
 }
 
@@ -58,7 +59,8 @@ sub test_old_objects
 
 	$c->query(1, "BEGIN; $update; ROLLBACK");
 	like(($c->try(1, 'INSERT INTO t VALUES (9)'))[1], $refusal, "$name: an update that is rolled back changes nothing");
-	$c->everywhere_is('SELECT array_agg(id ORDER BY id) FROM t', $rows, "$name: the refused statements have left nothing");
+	$c->everywhere_is('SELECT array_agg(id ORDER BY id) FROM t', $rows,
+		"$name: the refused statements have left nothing");
 
 	update_extension($c);
 	is($session->state('INSERT INTO t VALUES (9)'), '', "$name: after the update, the open session writes");
@@ -127,7 +129,8 @@ $c->stop('referee');
 start_upgraded($c, 'referee');
 update_extension($c);
 $c->stop(2);
-ok(poll_until(sub { ($c->try(1, 'INSERT INTO t VALUES (3) ON CONFLICT DO NOTHING'))[1] eq '' }), 'the upgraded referee votes');
+ok(poll_until(sub { ($c->try(1, 'INSERT INTO t VALUES (3) ON CONFLICT DO NOTHING'))[1] eq '' }),
+	'the upgraded referee votes');
 start_upgraded($c, 2);
 $c->everywhere_is('SELECT array_agg(id ORDER BY id) FROM t', '{1,2,3}', 'and nothing is lost');
 

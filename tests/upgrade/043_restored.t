@@ -119,7 +119,8 @@ sub test_restore
 		$c->query(1, $_) for 'CREATE TABLE feed (n int)',
 			"CREATE SUBSCRIPTION s CONNECTION '@{[ $stock->uri ]}' PUBLICATION p";
 		$publish->($c->uri(1)) or timed_out('the subscription does not begin');
-		poll_until(sub { $c->query(1, 'SELECT srsubstate FROM pg_subscription_rel') eq 'r' }) or timed_out('nor end its copy');
+		poll_until(sub { $c->query(1, 'SELECT srsubstate FROM pg_subscription_rel') eq 'r' })
+			or timed_out('nor end its copy');
 	}
 	$c->sync;
 	$insert->('before the backup');
@@ -156,7 +157,8 @@ sub test_restore
 		my ($code, $text) = release($alone);
 		is($code, 0, "$from: another copy is released as a standalone server") or diag($text);
 		is(psql_ok($alone, "SELECT remote_lsn > '0/0' AND NOT subenabled FROM pg_subscription
-			JOIN pg_replication_origin_status ON external_id = 'pg_' || oid"), 't', '... with the position of its subscription');
+			JOIN pg_replication_origin_status ON external_id = 'pg_' || oid"), 't',
+			'... with the position of its subscription');
 	}
 	run_as_server('rm', '-r', "$work/backup");
 
@@ -177,7 +179,8 @@ sub test_restore
 	{
 		psql_ok($first, 'ALTER SUBSCRIPTION s ENABLE');
 		$publish->($second);
-		is(psql_ok($second, 'SELECT array_agg(n ORDER BY n) FROM feed'), '{1,2,3}', "$from: the subscription continues");
+		is(psql_ok($second, 'SELECT array_agg(n ORDER BY n) FROM feed'), '{1,2,3}',
+			"$from: the subscription continues");
 		$publisher->close;
 	}
 	MtmCompare::compare_nodes($work);

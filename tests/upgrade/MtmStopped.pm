@@ -131,7 +131,8 @@ sub check_index_build
 	$c->everywhere_is($valid, $state, "$name: the interrupted build has the same result on all nodes ('$state')");
 	$c->query(2, 'INSERT INTO indexed VALUES (101)');
 	$c->sync;
-	$c->query(3, $state eq '' ? 'CREATE INDEX CONCURRENTLY unfinished ON indexed (gate(id))' : 'REINDEX INDEX unfinished');
+	$c->query(3,
+		$state eq '' ? 'CREATE INDEX CONCURRENTLY unfinished ON indexed (gate(id))' : 'REINDEX INDEX unfinished');
 	$c->everywhere_is($valid, 't', "$name: it can be completed");
 	$c->everywhere_is('SET enable_seqscan = off; SELECT count(*) FROM indexed WHERE gate(id) > 0', 101,
 		"$name: and the index has all rows");
