@@ -7,7 +7,7 @@
  * may need any of the newer tables and functions, on any node.  Instead of letting every feature cope
  * with their absence, we refuse all writes until the extension has been updated.
  *
- * Exempt are the applier, the update itself, and whatever may have to come before it: the end of a
+ * Exempt are the update itself, and whatever may have to come before it: the repairs of a merge, the end of a
  * prepared transaction, and the removal or new address of a member.
  *
  *-------------------------------------------------------------------------
@@ -26,7 +26,7 @@
 void
 mtm_require_supported_objects(void)
 {
-	if (mtm_am_applier || (mtm_db_is_replicated() && mtm_objects_are_supported()))
+	if (mtm_am_applier || mtm_am_merging || (mtm_db_is_replicated() && mtm_objects_are_supported()))
 		return;
 	if (!mtm_release_is_refused(mtm_shared->home_release))
 	{
