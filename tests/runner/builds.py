@@ -99,9 +99,11 @@ def make_programs(build: Build, jobs: list[Job]) -> None:
                           capture_output=True, check=False).returncode != 0:
             build.make(f"Building {(build.tree / 'tests' / suite).relative_to(TOP)}", "-C", f"tests/{suite}", *sorted(names))
     # A test would compile them itself, but with an empty cache that can take longer than its time limit.
-    if any(job.entry.suite == "upgrade" and "installed" in job.entry.needs for job in jobs):
+    releases = {dict(variable.split("=", 1) for variable in job.entry.variables).get("MTM_TEST_RELEASES", "")
+                for job in jobs if job.entry.suite == "upgrade"}
+    if releases:
         build.call(TOP / "scripts/phase.sh", "Building earlier releases",
-                   "perl", "-Itests/t", "-Itests/upgrade", "-MMtmRelease", "-e", "MtmRelease->build")
+                   "perl", "-Itests/t", "-Itests/upgrade", "-MMtmRelease", "-e", "MtmRelease->build(@ARGV)", *sorted(releases))
 
 
 def prepare(jobs: list[Job], cleanup: contextlib.ExitStack) -> dict[tuple[str, ...], Build]:
