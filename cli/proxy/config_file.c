@@ -96,13 +96,12 @@ file_text(const char *path)
 	FILE	   *file = fopen(path, "r");
 	struct text_buffer text = {0};
 	char		chunk[4096];
-	size_t		n;
 
 	if (file == NULL)
 		return NULL;
 	text_add(&text, "", 0);
-	while ((n = fread(chunk, 1, sizeof(chunk), file)) > 0)
-		text_add(&text, chunk, n);
+	while (!feof(file) && !ferror(file))
+		text_add(&text, chunk, fread(chunk, 1, sizeof(chunk), file));
 	if (ferror(file))
 		text.data = NULL;
 	fclose(file);

@@ -87,8 +87,14 @@ old_objects(PGconn *conn, int timeout_ms, const char *version, bool to_minimum)
 	remedy = text_format("Run this as a superuser in database \"%s\" on any one node: " UPDATE_SQL "%s;",
 						 printable(databases_current_is_local(&d) ? d.current : d.home), to_minimum ? TO_MINIMUM : "");
 	if (absent != NULL)
-		remedy = text_format("%s\nFirst bring these members online: %s. Remove one that is lost for good with "
-							 "mtm.drop_node(), or a lost majority with \"mtm cluster force-quorum\".", remedy, absent);
+	{
+		/* With the objects of 1.0, only this text tells a member that is refused from one that is down. */
+		const char *status = connection_value(conn, "SELECT status_text FROM mtm.status()", 0, timeout_ms);
+
+		remedy = text_format("%s\nThat may fail because these members are not online: %s. %s\n"
+							 "Remove a member that is lost for good with mtm.drop_node(), or a lost majority with "
+							 "\"mtm cluster force-quorum\".", remedy, absent, status ? printable(status) : "");
+	}
 	return (struct release_check)
 	{
 		RELEASE_OLD_OBJECTS,

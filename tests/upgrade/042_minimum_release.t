@@ -106,6 +106,37 @@ for my $mode ('synchronous', 'asynchronous')
 	$c->destroy;
 }
 
+# ---- an event trigger that writes, which cannot be disabled before the update
+
+for my $mode ('synchronous', 'asynchronous')
+{
+	my $c = $old->cluster($mode eq 'synchronous' ? () : (mode => 'eventual'));
+
+	$c->script(1, <<'SQL');
+CREATE TABLE audit (id bigserial PRIMARY KEY, tag text);
+CREATE FUNCTION audit() RETURNS event_trigger LANGUAGE plpgsql AS $$
+BEGIN
+	BEGIN
+		PERFORM 1 / 0;
+	EXCEPTION WHEN division_by_zero THEN
+	END;
+	INSERT INTO public.audit (tag) VALUES (tg_tag);
+END $$;
+CREATE EVENT TRIGGER audit ON ddl_command_end EXECUTE FUNCTION audit();
+SQL
+	$c->sync;
+	$c->stop;
+	start_upgraded($c);
+	like(($c->try(2, "BEGIN; $update; INSERT INTO audit (tag) VALUES ('mine'); COMMIT"))[1], qr/^55000: /,
+		"$mode: the transaction of the update cannot write anything else");
+	is(($c->try(2, $update))[1], '', "$mode: an audit trigger does not prevent the update");
+	$c->sync;
+	$c->everywhere_is("SELECT count(*) FROM audit WHERE tag IN ('ALTER EXTENSION', 'mine')", 1,
+		'... and has recorded it');
+	$c->is_identical("$mode: with the trigger");
+	$c->destroy;
+}
+
 # ---- a new node beside an old majority, and an old referee
 
 my $c = $old->cluster(referee => 1);

@@ -7,26 +7,52 @@
  * may need any of the newer tables and functions, on any node.  Instead of letting every feature cope
  * with their absence, we refuse all writes until the extension has been updated.
  *
- * Exempt are the update itself, and whatever may have to come before it: the repairs of a merge, the end of a
- * prepared transaction, and the removal or new address of a member.
+ * Exempt is the update itself, with all that event triggers write during it, since no trigger could be
+ * disabled beforehand.  So is whatever may have to come before the update: the repairs of a merge, the
+ * end of a prepared transaction, and the removal or new address of a member.
  *
  *-------------------------------------------------------------------------
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "miscadmin.h"
 
 #include "base/launcher/launcher.h"
 #include "base/node/node.h"
 #include "capture.h"
+#include "old_objects.h"
 
 /* How long we wait for this database to follow an update of the home */
 #define FOLLOW_TIMEOUT_MS	10000
 
+/* The nesting level of the transaction that has asked for an exception, or 0 */
+static int	allowed_in = 0;
+
+void
+mtm_writeset_allow_old_objects(bool allow)
+{
+	allowed_in = allow ? GetCurrentTransactionNestLevel() : 0;
+}
+
+bool
+mtm_old_objects_are_allowed(void)
+{
+	return allowed_in != 0;
+}
+
+void
+mtm_old_objects_abort(int level)
+{
+	if (level <= allowed_in)
+		allowed_in = 0;
+}
+
 void
 mtm_require_supported_objects(void)
 {
-	if (mtm_am_applier || mtm_am_merging || (mtm_db_is_replicated() && mtm_objects_are_supported()))
+	if (allowed_in != 0 || mtm_am_applier || mtm_am_merging ||
+		(mtm_db_is_replicated() && mtm_objects_are_supported()))
 		return;
 	if (!mtm_release_is_refused(mtm_shared->home_release))
 	{

@@ -374,6 +374,8 @@ try_to_grant(Task *tasks, int n)
 	PG_TRY();
 	{
 		StartTransactionCommand();
+		/* the session has passed that check in ask() */
+		mtm_writeset_allow_old_objects(true);
 		PushActiveSnapshot(GetTransactionSnapshot());
 		for (int i = 0; i < n; i++)
 		{
