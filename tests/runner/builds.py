@@ -57,7 +57,8 @@ def install(build: Build, cleanup: contextlib.ExitStack) -> None:
     cache = subprocess.run([TOP / "scripts/cache-dir.sh", "versions"], stdout=subprocess.PIPE, text=True, check=False)
     if cache.returncode != 0:
         raise SystemExit(1)
-    lock = cleanup.enter_context(open(Path(cache.stdout.strip()) / f"installed{build.bindir().replace('/', '-')}.lock", "w"))
+    server = build.bindir().replace("/", "-")
+    lock = cleanup.enter_context(open(Path(cache.stdout.strip()) / f"installed{server}.lock", "w"))
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
@@ -103,7 +104,8 @@ def make_programs(build: Build, jobs: list[Job]) -> None:
                 for job in jobs if job.entry.suite == "upgrade"}
     if releases:
         build.call(TOP / "scripts/phase.sh", "Building earlier releases",
-                   "perl", "-Itests/t", "-Itests/upgrade", "-MMtmRelease", "-e", "MtmRelease->build(@ARGV)", *sorted(releases))
+                   "perl", "-Itests/t", "-Itests/upgrade", "-MMtmRelease",
+                   "-e", "MtmRelease->build(@ARGV)", *sorted(releases))
 
 
 def prepare(jobs: list[Job], cleanup: contextlib.ExitStack) -> dict[tuple[str, ...], Build]:

@@ -102,7 +102,8 @@ is(run('.ci/run'), '0 a18 b18', '.ci/run runs each test of its tiers once, on Po
 like($output, qr/^skipped t\/c\.t: not here\n.*\n3 passed, 0 failed, 1 skipped\n\z/ms, 'and ends with the sum');
 like(run('touch lint.fails; .ci/run') . $output, qr/^1 .* has a bug\nFAILED scripts.lint.*\n2 passed, 1 failed/s,
 	'a finding of the linter fails it');
-is(run('rm lint.fails; touch a.fails; .ci/run'), '1 a18 b18', 'a failure in the first part fails the run, but does not end it');
+is(run('rm lint.fails; touch a.fails; .ci/run'), '1 a18 b18',
+	'a failure in the first part fails the run, but does not end it');
 like($output, qr/^FAILED t\/a\.t[^\n]*\nmake check: .*\n2 passed, 1 failed, 1 skipped\n\z/ms, 'it is repeated at the end');
 $tree->write('Makefile', "installed:\ncheck:\n\ttrue\n");
 like(run('.ci/run') . $output, qr/^1 .*\n2 passed, 1 failed, 1 skipped\n\z/s, 'a part without a result is a failure');

@@ -214,6 +214,22 @@ push @cases, {
 };
 
 # Before 1.9, an entry names a row of a table with a temporal key by all its columns, and says so itself.
+# The previous release can still compare the nodes then, and they must all name the rows alike.
+sub compare_from_previous_release
+{
+	my ($c) = @_;
+
+	$c->stop(2);
+	MtmRelease->previous->start($c, 2);
+	$c->wait_online or timed_out('the previous release does not come online');
+	is($c->query(2, "SELECT verdict, nodes, rows FROM mtm.verify_tables('{price}')"), 'same|{1,2,3}|2',
+		"$from: the previous release finds these rows on all nodes");
+	$c->stop(2);
+	start_upgraded($c, 2);
+	$c->wait_online or timed_out('the nodes do not come online');
+	return;
+}
+
 push @cases, {
 	name => 'a temporal key',
 	since => '1.8',
@@ -230,6 +246,7 @@ push @cases, {
 	started => sub {
 		$_[0]->everywhere_is('TABLE price ORDER BY 1', "1|[2027-01-01,)|1\n3|[2027-01-01,2028-01-01)|1",
 			"$from: rows with a temporal key are updated and deleted");
+		compare_from_previous_release($_[0]) if postgres_version() >= 18 && !$_[1]->is_since('1.9');
 	},
 	updated => sub {
 		my ($c) = @_;

@@ -1,5 +1,6 @@
 # mtm refuses a library or SQL objects older than the minimum release, with the remedy.  What cannot wait for the
-# update still works with old objects: forcing a quorum, promoting or restoring a copy, and starting a container's volume.
+# update still works with old objects: forcing a quorum, promoting or restoring a copy, and starting a container's
+# volume.
 
 use strict;
 use warnings;
@@ -74,14 +75,17 @@ for ([ '1.0', 'relaxed' ], [ '1.2', 'relaxed' ], [ '1.8', 'standard' ])
 
 	# ---- an old library ----
 
-	my $too_old = qr/node 1 runs multimaster \Q$v\E.*Upgrade the cluster to 1\.9 with the mtm of that release.*stop all nodes/s;
+	my $too_old =
+		qr/node 1 runs multimaster \Q$v\E.*Upgrade the cluster to 1\.9 with the mtm of that release.*stop all nodes/s;
 	mtm_is("$v: @$_", 2, $too_old, @$_, '-d', $c->uri(1))
-		for [qw(status --wait --timeout 3600)], [qw(cluster verify)], [qw(node drain 2)], [qw(cluster force-quorum --yes)];
+		for [qw(status --wait --timeout 3600)], [qw(cluster verify)], [qw(node drain 2)],
+			[qw(cluster force-quorum --yes)];
 	mtm_is("$v: node add", 2, $too_old, qw(node add --host 127.0.0.1 --from), $c->uri(1), '--dir', "$top/added");
 	mtm_is("$v: cluster create", 2, $too_old, qw(cluster create --yes), map { "n$_=" . $c->home->uri($_) } $c->nodes);
 	mtm_is("$v: sandbox status", 4, $too_old, qw(sandbox status), $c->{dir});
 	$c->stop;
-	mtm_is("$v: a new cluster from an old standby", 2, qr/standby has multimaster \Q$v\E.*Nothing was changed/s, @promote);
+	mtm_is("$v: a new cluster from an old standby", 2,
+		qr/standby has multimaster \Q$v\E.*Nothing was changed/s, @promote);
 
 	# ---- standbys with old objects ----
 
@@ -93,7 +97,8 @@ for ([ '1.0', 'relaxed' ], [ '1.2', 'relaxed' ], [ '1.8', 'standard' ])
 	for my $name (sort keys %port)
 	{
 		my @ids = split /\n/, psql_ok($uri->($name), 'INSERT INTO t SELECT FROM generate_series(1, 3000) RETURNING id');
-		ok(psql_ok($uri->($name), $rows) eq in_order(@acknowledged, @ids), "$v, $name: has the acknowledged rows, and takes more");
+		ok(psql_ok($uri->($name), $rows) eq in_order(@acknowledged, @ids),
+			"$v, $name: has the acknowledged rows, and takes more");
 		run_as_server("$new->{bin}/pg_ctl", qw(stop -s -m fast -D), "$top/$name$v");
 	}
 
@@ -103,7 +108,8 @@ for ([ '1.0', 'relaxed' ], [ '1.2', 'relaxed' ], [ '1.8', 'standard' ])
 	mtm_is("$v: a clone", 0, qr/updated the extension.*clone is a new cluster/s,
 		qw(cluster clone --yes --host 127.0.0.1 --dir), "$top/clone$v", '--port', $port{plain}, '--pgbin', $new->{bin});
 	my $added = psql_ok($uri->('plain'), 'INSERT INTO t DEFAULT VALUES RETURNING id');
-	is(psql_ok($uri->('plain'), $rows), in_order(@acknowledged, $added), "$v, clone: has the acknowledged rows, and takes more");
+	is(psql_ok($uri->('plain'), $rows), in_order(@acknowledged, $added),
+		"$v, clone: has the acknowledged rows, and takes more");
 	run_as_server("$new->{bin}/pg_ctl", qw(stop -s -m fast -D), "$top/clone$v");
 
 	# ---- a stopped upgrade ----
@@ -112,7 +118,8 @@ for ([ '1.0', 'relaxed' ], [ '1.2', 'relaxed' ], [ '1.8', 'standard' ])
 	if ($v eq '1.8')
 	{
 		run_as_server("$old->{bin}/pg_ctl", qw(start -s -w -D), "$c->{dir}/node3", '-l', "$top/forgotten.log");
-		mtm_is('a node was not upgraded', 2, qr/node 3 runs multimaster 1\.8/, qw(status --wait -d), $c->uri(1));
+		mtm_is('a node was not upgraded', 2, qr/node 3 runs multimaster 1\.8/,
+		qw(status --wait -d), $c->uri(1));
 		$c->stop(3);
 	}
 	$new->start($c, 3);
@@ -178,7 +185,8 @@ for ([ '1.0', 'relaxed' ], [ '1.2', 'relaxed' ], [ '1.8', 'standard' ])
 	my $restart = sub { my ($release, $node) = @_; $c->stop($node); $release->start($c, $node); $c->wait_online };
 
 	$restart->($minimum, $_) for 1, 3;
-	mtm_is('another member is old', 2, qr/node 2 runs multimaster 1\.8/, qw(status --wait --timeout 3600 -d), $c->uri(1));
+	mtm_is('another member is old', 2, qr/node 2 runs multimaster 1\.8/,
+		qw(status --wait --timeout 3600 -d), $c->uri(1));
 	$restart->($minimum, 2);
 	$restart->($new, 3);
 	my ($statement) = mtm(qw(status --wait -d), $c->uri(3)) =~ /(ALTER EXTENSION .*);/;
@@ -240,7 +248,8 @@ for my $state ('finished', 'interrupted')
 	run_container($new);
 	is(psql_ok($uri, $version, 'SELECT cluster_id FROM mtm.status()'), "1.9\n$cluster",
 		"$state setup: mtm node run updates the cluster of its volume");
-	is(psql_ok($uri, 'INSERT INTO t VALUES (2)', $rows), '1,2', "$state setup: it has the acknowledged rows, and takes more");
+	is(psql_ok($uri, 'INSERT INTO t VALUES (2)', $rows), '1,2',
+		"$state setup: it has the acknowledged rows, and takes more");
 	stop_container();
 }
 

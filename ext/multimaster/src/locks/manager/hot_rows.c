@@ -218,10 +218,12 @@ raise_conflict(Oid relid, Failure failure)
 			 errmsg("could not serialize access due to concurrent update") :
 			 errmsg("could not serialize access due to concurrent update on another node"),
 			 failure != TIME_IS_OVER ?
-			 errdetail("Waiting for the cluster-wide lock on a row of table \"%s\" could have caused a deadlock.", table) :
+			 errdetail("Waiting for the cluster-wide lock on a row of table \"%s\" could have caused a deadlock.",
+					   table) :
 			 errdetail("The transaction timed out waiting for the cluster-wide lock on a row of table \"%s\".", table),
 			 failure != TIME_IS_OVER ?
-			 errhint("The transaction might succeed if retried.  Consider changing rows in the same order in all transactions.") :
+			 errhint("The transaction might succeed if retried.  "
+					 "Consider changing rows in the same order in all transactions.") :
 			 errhint("The transaction might succeed if retried.  Consider raising multimaster.row_fence_timeout.")));
 }
 
@@ -637,7 +639,8 @@ mtm_hot_rows_init(void)
 {
 	DefineCustomIntVariable("multimaster.row_fence_timeout",
 							"Sets the maximum time to wait for the cluster-wide lock on a hot row.",
-							"The lock is held for nearly the same time at most.  0 disables these locks, which can cause many retries.",
+							"The lock is held for nearly the same time at most.  "
+							"0 disables these locks, which can cause many retries.",
 							&row_fence_timeout,
 							1000, 0, 3600 * 1000, PGC_USERSET, GUC_UNIT_MS, NULL, NULL, NULL);
 	mtm_shared_area_add("multimaster hot rows", 0, sizeof(HotRowsSlot), init_memory);
