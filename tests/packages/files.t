@@ -12,7 +12,6 @@ use Test::More;
 
 my $top = "$FindBin::Bin/../..";
 my $debian = "$top/packaging/debian";
-my $pg_config = $ENV{PG_CONFIG} // 'pg_config';
 
 sub text_of
 {
@@ -25,27 +24,19 @@ sub text_of
 # The places that debian/rules names, but for this PostgreSQL
 my ($places) = text_of("$debian/rules") =~ /^PLACES = ((?:.*\\\n)*.*)/m or die 'no PLACES in debian/rules';
 my @places = grep { !/^PG_CONFIG=/ } split /[\s\\]+/, $places;
+# PGXS has those of the extensions from PostgreSQL, which need not be Debian's
+push @places, 'pkglibdir=/usr/lib/postgresql/PGVERSION/lib', 'datadir=/usr/share/postgresql/PGVERSION';
 
 my $root = tempdir(CLEANUP => 1);
 my $said = qx(make --no-print-directory -C '$top' install DESTDIR='$root' @places 2>&1);
 is($?, 0, 'make install DESTDIR=...') or diag($said);
 
-# Named as in the packages, where this PostgreSQL lies elsewhere, too
-my %place = (
-	qx($pg_config --pkglibdir) => 'usr/lib/postgresql/PGVERSION/lib',
-	qx($pg_config --sharedir) => 'usr/share/postgresql/PGVERSION');
 my %packages_of;
 find(
 	{   no_chdir => 1,
 		wanted => sub {
 			return if -d;
-			my $file = s/^\Q$root\E//r;
-			for my $from (keys %place)
-			{
-				chomp(my $directory = $from);
-				$file =~ s/^\Q$directory\E/$place{$from}/;
-			}
-			$packages_of{ $file =~ s/^\///r } = [];
+			$packages_of{ s/^\Q$root\E\///r } = [];
 		}
 	},
 	$root);
