@@ -188,7 +188,7 @@ run_initdb(const struct sandbox *sb)
 	{
 		const char *argv[] = {
 			text_format("%s/initdb", sb->pgbin), "-D", sandbox_data_dir(sb, n), "-U", SANDBOX_SUPERUSER,
-			"-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--no-instructions", NULL
+			"-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums", "--no-instructions", NULL
 		};
 
 		pids[n] = process_start(argv, sandbox_log(sb, n));

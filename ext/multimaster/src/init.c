@@ -226,6 +226,14 @@ _PG_init(void)
 	mtm_preload_check_order();
 	mtm_standby_raise_settings();
 
+	/*
+	 * The Raft log is trimmed once the database has its entries on disk, so a node must really flush them.  This
+	 * also holds before the server becomes a node, since it keeps its files then.
+	 */
+	if (!enableFsync)
+		ereport(LOG, (errmsg("ignoring \"fsync = off\", because multimaster is loaded")));
+	SetConfigOption("fsync", "on", PGC_POSTMASTER, PGC_S_OVERRIDE);
+
 	prev_shmem_request = shmem_request_hook;
 	shmem_request_hook = request_memory;
 	prev_shmem_startup = shmem_startup_hook;

@@ -32,7 +32,6 @@ $c->stop(3);
 run_as_server('mv', "$dir/pg_wal", $wal);
 run_as_server('ln', '-s', $wal, "$dir/pg_wal");
 run_as_server('touch', "$dir/notes", "$dir/base/notes");
-run_as_server(pg_program('pg_checksums'), '-eN', $dir);
 run_as_server(pg_program('pg_ctl'), 'start', '-D', $dir, '-l', "$dir.log", '-o', "-c cluster_name='node three'");
 ok($c->wait_online, 'the node is back');
 

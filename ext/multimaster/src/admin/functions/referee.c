@@ -29,6 +29,7 @@
 #include "utils/guc.h"
 #include "utils/timestamp.h"
 
+#include "base/compat/guc.h"
 #include "base/node/node.h"
 #include "base/peer/peer.h"
 #include "admin.h"
@@ -36,6 +37,8 @@
 #include "referee.h"
 
 char	   *mtm_referee_connstring;
+/* What SHOW and pg_settings have instead */
+static char *shown_connstring;
 
 #define DATA_NODES			2
 #define ONLINE_TIMEOUT_S	10
@@ -370,12 +373,40 @@ mtm_drop_referee(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/*
+ * GUC_SUPERUSER_ONLY does not keep out pg_read_all_settings, which pg_monitor has.  So the setting's value has no
+ * secrets, and the original goes into its extra data.
+ */
+static bool
+check_connstring(char **value, void **extra, GucSource source)
+{
+	char	   *masked = mtm_conninfo_masked(*value);
+
+	/* a string that cannot be parsed may have a password too; connecting reports the error */
+	const char *shown = masked[0] == '\0' && (*value)[0] != '\0' ? "********" : masked;
+	char	   *copy = mtm_guc_malloc(strlen(shown) + 1);
+
+	if (copy != NULL)
+	{
+		*extra = *value;
+		*value = strcpy(copy, shown);
+	}
+	pfree(masked);
+	return copy != NULL;
+}
+
+static void
+assign_connstring(const char *value, void *extra)
+{
+	mtm_referee_connstring = extra;
+}
+
 void
 mtm_referee_init(void)
 {
 	DefineCustomStringVariable("multimaster.referee_connstring",
 							   "Sets the connection string of the referee (witness) of a two-node cluster.",
 							   "Used by mtm.init_cluster() and mtm.add_referee().",
-							   &mtm_referee_connstring,
-							   "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, NULL, NULL, NULL);
+							   &shown_connstring,
+							   "", PGC_SIGHUP, GUC_SUPERUSER_ONLY, check_connstring, assign_connstring, NULL);
 }

@@ -23,6 +23,7 @@
 #include "storage/copydir.h"
 #include "storage/fd.h"
 #include "storage/pg_shmem.h"
+#include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/varlena.h"
 
@@ -325,6 +326,7 @@ mtm_config_validate(const char *name, const char *value)
 	const char *allowed = GetConfigOption("allow_alter_system", true, false);
 	const char *kind = mtm_match_value("SELECT CASE WHEN local THEN 'local' WHEN source = 'command line' THEN source ELSE context END"
 									   " FROM pg_settings s JOIN mtm.node_config c ON c.name = lower(s.name) WHERE c.name = $1", name);
+	bool		is_on;
 
 	/* SET accepts more names than a configuration file does.  Those with "mtm." are notes of mtm about one machine. */
 	if (kind == NULL)
@@ -339,6 +341,8 @@ mtm_config_validate(const char *name, const char *value)
 		refuse(name, psprintf("node %d has allow_alter_system turned off", mtm_my_id()), NULL);
 	if (value != NULL && strchr(value, '\n') != NULL)
 		refuse(name, "the value contains a newline", NULL);
+	if (value != NULL && strcmp(name, "fsync") == 0 && parse_bool(value, &is_on) && !is_on)
+		refuse(name, "a node could lose acknowledged commits without it", NULL);
 	if (value != NULL)
 		(void) set_config_option(name, value, PGC_POSTMASTER, PGC_S_FILE, GUC_ACTION_SET, false, ERROR, false);
 
