@@ -117,6 +117,8 @@ const struct option_def mtm_options[OPT_COUNT] = {
 	[OPT_PORT_PGBOUNCER] = {"port", 'p', "PORT", .help = "PgBouncer port (default: 6432)"},
 	[OPT_HAPROXY_HOST] = {"haproxy-host", 0, "HOST",
 		.help = "address at which PgBouncer reaches HAProxy (default: 127.0.0.1)"},
+	[OPT_AUTH] = {"auth", 0, "METHOD", .choices = "password trust",
+		.help = "password admits only you; trust admits every user of this machine (default: $MTM_SANDBOX_AUTH, or password)"},
 	[OPT_AUTH_FILE] = {"auth-file", 0, "PATH",
 		.help = "file of user names and SCRAM secrets (default: /etc/pgbouncer/userlist.txt)"},
 	[OPT_ADMIN_USERS] = {"admin-users", 0, "USERS",
@@ -226,10 +228,11 @@ static const struct command sandbox_commands[] = {
 		"cluster. The command returns when every node is online. If it fails, it\n"
 		"removes everything it created.\n"
 		"\n"
-		"The servers listen on 127.0.0.1 and on Unix sockets in DIR, and use trust\n"
-		"authentication, so any user of this machine can connect as the superuser\n"
-		"postgres. A sandbox is meant for evaluation and testing. Do not keep\n"
-		"important data in one on a shared machine.\n"
+		"The servers listen on 127.0.0.1 and on Unix sockets in DIR. Only root and\n"
+		"the owner of DIR can reach the sockets, where no role needs a password. TCP\n"
+		"connections need one. That of the superuser postgres is generated, and is\n"
+		"in the password file DIR/pgpass. With --auth trust, any user of this machine\n"
+		"can connect as any role. A sandbox is meant for evaluation and testing.\n"
 		"\n"
 		"With --proxy, the sandbox also runs HAProxy and PgBouncer, configured as by\n"
 		"\"mtm proxy config\". The ports that follow the nodes' ports are then used for\n"
@@ -246,7 +249,7 @@ static const struct command sandbox_commands[] = {
 		"mtm sandbox create /tmp/watched --http-port 8200\n"
 		"mtm sandbox create /tmp/demo --standard --proxy",
 		.arguments = {{"DIR", ARG_DIR, .help = "the directory to create"}},
-		.options = {OPT_STANDARD, OPT_NODES, OPT_REFEREE, OPT_CLUSTER_MODE, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_PORT, OPT_HTTP_PORT, OPT_DATABASE, OPT_SET, OPT_PGBIN, OPT_PROXY, OPT_BALANCE, OPT_TIMEOUT, OPT_KEEP, OPT_IF_NOT_EXISTS, OPT_QUIET, OPT_HELP},
+		.options = {OPT_STANDARD, OPT_NODES, OPT_REFEREE, OPT_CLUSTER_MODE, OPT_CONSISTENCY, OPT_ALL_DATABASES, OPT_PORT, OPT_HTTP_PORT, OPT_DATABASE, OPT_SET, OPT_PGBIN, OPT_PROXY, OPT_BALANCE, OPT_AUTH, OPT_TIMEOUT, OPT_KEEP, OPT_IF_NOT_EXISTS, OPT_QUIET, OPT_HELP},
 		.run = run_sandbox_create,
 	},
 	{
@@ -306,9 +309,10 @@ static const struct command sandbox_commands[] = {
 		.summary = "print the connection strings of a sandbox",
 		.description =
 		"Prints the libpq connection string of one node, or of all nodes, one per\n"
-		"line. Any user of this machine can connect with them. With --proxy, it\n"
-		"prints three connection strings that go through PgBouncer and HAProxy: one\n"
-		"for any node, one for the writer, and one for readers.",
+		"line. They name the Unix sockets and the password file, or 127.0.0.1 if the\n"
+		"sandbox was created with --auth trust. With --proxy, it prints three\n"
+		"connection strings that go through PgBouncer and HAProxy: one for any node,\n"
+		"one for the writer, and one for readers.",
 		.example = "psql \"$(mtm sandbox uri /tmp/demo 1)\"",
 		.arguments = {SANDBOX_DIR, NODE_OPTIONAL},
 		.options = {OPT_PROXY, OPT_HELP},

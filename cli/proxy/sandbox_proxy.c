@@ -69,8 +69,7 @@ sandbox_haproxy_socket(const struct sandbox *sb)
 const char *
 sandbox_pgbouncer_conninfo(const struct sandbox *sb, const char *database)
 {
-	return text_format("host=127.0.0.1 port=%d dbname=%s user=%s", sandbox_pgbouncer_port(sb),
-					   conninfo_value(database), SANDBOX_SUPERUSER);
+	return sandbox_port_conninfo(sb, SANDBOX_HOST, sandbox_pgbouncer_port(sb), database);
 }
 
 static const char *
@@ -114,7 +113,8 @@ make_view(const struct sandbox *sb, struct cluster_view *view)
 }
 
 enum mtm_exit
-sandbox_write_proxies(const struct sandbox *sb, bool per_connection, bool all_databases, bool standard)
+sandbox_write_proxies(const struct sandbox *sb, const char *password, bool per_connection, bool all_databases,
+					  bool standard)
 {
 	const char *haproxy_dir = sandbox_proxy_dir(sb, "haproxy");
 	const char *pgbouncer_dir = sandbox_proxy_dir(sb, "pgbouncer");
@@ -132,7 +132,7 @@ sandbox_write_proxies(const struct sandbox *sb, bool per_connection, bool all_da
 		.port = sandbox_pgbouncer_port(sb),
 		.haproxy_host = "127.0.0.1",
 		.haproxy_port = sandbox_front_port(sb),
-		.auth_type = "trust",
+		.auth_type = sb->private ? "scram-sha-256" : "trust",
 		.auth_file = text_format("%s/userlist.txt", pgbouncer_dir),
 		.admin_users = SANDBOX_SUPERUSER,
 		.pool_mode = standard ? "session" : "transaction",
@@ -169,7 +169,7 @@ sandbox_write_proxies(const struct sandbox *sb, bool per_connection, bool all_da
 	if (!file_append(text_format("%s/haproxy.cfg", haproxy_dir), text) ||
 		!file_append(haproxy.cancel_script, config_with_checksum(haproxy_cancel_script)) ||
 		!file_append(text_format("%s/pgbouncer.ini", pgbouncer_dir), ini) ||
-		!file_append(text_format("%s/userlist.txt", pgbouncer_dir), "\"" SANDBOX_SUPERUSER "\" \"\"\n"))
+		!file_write(pgbouncer.auth_file, text_format("\"%s\" \"%s\"\n", SANDBOX_SUPERUSER, password), 0600))
 		return MTM_EXIT_CONFIG;
 	return MTM_EXIT_OK;
 }

@@ -19,7 +19,8 @@ extern const char *sandbox_haproxy_socket(const struct sandbox *sb);
 extern const char *sandbox_pgbouncer_conninfo(const struct sandbox *sb, const char *database);
 /* Are the programs there?  Errors are printed, by these and those below. */
 extern enum mtm_exit sandbox_check_proxies(void);
-extern enum mtm_exit sandbox_write_proxies(const struct sandbox *sb, bool per_connection, bool all_databases, bool standard);
+extern enum mtm_exit sandbox_write_proxies(const struct sandbox *sb, const char *password, bool per_connection,
+										   bool all_databases, bool standard);
 extern enum mtm_exit sandbox_start_proxies(const struct sandbox *sb, int timeout_s);
 extern enum mtm_exit sandbox_stop_proxies(const struct sandbox *sb);
 /* "running" or "stopped" of proxy 0, 1; NULL: there are no more */

@@ -47,6 +47,7 @@ struct creation
 	struct cluster_choices choices;
 	bool		per_connection;
 	const char *mode;
+	const char *password;		/* of the superuser; empty unless the sandbox is private */
 };
 
 /* ---- what is checked before anything is made ---- */
@@ -121,6 +122,12 @@ check_directory(const struct sandbox *sb)
 	for (const char *p = sb->dir; *p != '\0'; p++)
 		if (iscntrl((unsigned char) *p) || *p == '"' || *p == '\\')
 			return fail(MTM_EXIT_CONFIG, "the name %s has a quote, a backslash or a control character", sb->dir);
+	if (sb->private && strchr(sb->dir, ',') != NULL)
+	{
+		fail(MTM_EXIT_CONFIG, "the name %s has a comma, which separates hosts in a connection string", sb->dir);
+		hint("Choose a name without one.");
+		return MTM_EXIT_CONFIG;
+	}
 	if (lstat(sb->dir, &st) != 0)
 		return errno == ENOENT ? MTM_EXIT_OK :
 			fail(MTM_EXIT_CONFIG, "%s cannot be used: %s", sb->dir, strerror(errno));
@@ -156,13 +163,16 @@ probe_directory(void *arg)
 static enum mtm_exit
 make_directory(struct sandbox *sb, bool *made)
 {
+	const mode_t mode = sb->private ? 0700 : 0755;
+
 	*made = false;
 	if (!directory_make_parents(sb->dir))
 		return MTM_EXIT_CONFIG;
-	*made = mkdir(sb->dir, 0755) == 0;
+	*made = mkdir(sb->dir, mode) == 0;
 	if (!*made && errno != EEXIST)
 		return fail(MTM_EXIT_CONFIG, "could not create the directory %s: %s", sb->dir, strerror(errno));
-	chmod(sb->dir, 0755);		/* the sockets are for everybody, whatever the umask */
+	if (chmod(sb->dir, mode) != 0)
+		return fail(MTM_EXIT_CONFIG, "could not change the permissions of %s: %s", sb->dir, strerror(errno));
 	if (geteuid() == sb->owner)
 		return MTM_EXIT_OK;
 	if (chown(sb->dir, sb->owner, (gid_t) -1) != 0)
@@ -179,16 +189,22 @@ make_directory(struct sandbox *sb, bool *made)
 /* ---- the work, as the owner ---- */
 
 static enum mtm_exit
-run_initdb(const struct sandbox *sb)
+run_initdb(const struct sandbox *sb, const char *password)
 {
+	const char *pwfile = text_format("%s/password" TEMP_SUFFIX, sb->dir);
 	pid_t		pids[SANDBOX_MAX_NODES + 1] = {0};
 	enum mtm_exit rc = MTM_EXIT_OK;
 
+	if (sb->private &&
+		(!file_write(pwfile, password, 0600) ||
+		 !file_write(sandbox_password_file(sb), text_format("*:*:*:%s:%s\n", SANDBOX_SUPERUSER, password), 0600)))
+		return MTM_EXIT_CONFIG;
 	for (int n = 1; n <= sb->servers; n++)
 	{
 		const char *argv[] = {
 			text_format("%s/initdb", sb->pgbin), "-D", sandbox_data_dir(sb, n), "-U", SANDBOX_SUPERUSER,
-			"-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums", "--no-instructions", NULL
+			"-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums", "--no-instructions",
+			sb->private ? "--pwfile" : NULL, pwfile, NULL
 		};
 
 		pids[n] = process_start(argv, sandbox_log(sb, n));
@@ -200,7 +216,7 @@ run_initdb(const struct sandbox *sb)
 		rc = fail(MTM_EXIT_CONFIG, "initdb of %s failed", sandbox_server_name(sb, n));
 		progress("%s", file_tail(sandbox_log(sb, n), 6));
 	}
-	return rc;
+	return path_remove(pwfile) ? rc : MTM_EXIT_CONFIG;
 }
 
 /*
@@ -213,12 +229,13 @@ write_settings(const struct creation *c, int node)
 	const struct sandbox *sb = &c->sb;
 	const char *data_dir = sandbox_data_dir(sb, node);
 	bool		referee = sandbox_is_referee(sb, node);
+	const char *tcp_method = sb->private ? "scram-sha-256" : "trust";
 	const char *text = text_format(
 		"\n# Written by \"mtm sandbox create\"\n"
 		"listen_addresses = '127.0.0.1'\n"
 		"port = %d\n"
 		"unix_socket_directories = '\"%s\"'\n"
-		"unix_socket_permissions = 0777\n"
+		"unix_socket_permissions = %s\n"
 		"cluster_name = '%s'\n"
 		"shared_preload_libraries = '%s'\n"
 		"wal_level = replica\n"
@@ -231,12 +248,12 @@ write_settings(const struct creation *c, int node)
 		"max_wal_size = 2GB\n"
 		"checkpoint_timeout = 15min\n"
 		"log_line_prefix = '%%m [%%p] %%q%%u@%%d %%a '\n",
-		sb->port + node - 1, text_double_quotes(sb->dir, '\''),
+		sb->port + node - 1, text_double_quotes(sb->dir, '\''), sb->private ? "0700" : "0777",
 		referee ? "referee" : text_format("node%d", node), referee ? "referee" : "multimaster");
 
 	if (!referee && sb->servers > sb->nodes)
 		text = text_format("%smultimaster.referee_connstring = '%s'\n", text,
-						   text_double_quotes(sandbox_conninfo(sb, sb->servers, ""), '\''));
+						   text_double_quotes(sandbox_link_conninfo(sb, sb->servers, ""), '\''));
 
 	if (!referee && sb->http_port != 0)
 		text = text_format("%smultimaster.http_port = %d\n", text, sb->http_port + node - 1);
@@ -260,11 +277,11 @@ write_settings(const struct creation *c, int node)
 		return fail(MTM_EXIT_CONFIG, "could not replace pg_hba.conf of %s: %s",
 					sandbox_server_name(sb, node), strerror(errno));
 	if (!file_append(text_format("%s/pg_hba.conf", data_dir),
-					 "# A sandbox trusts the users of this machine, and nobody else.\n"
-					 "local  all          all                trust\n"
-					 "host   all          all  127.0.0.1/32  trust\n"
-					 "local  replication  all                trust\n"
-					 "host   replication  all  127.0.0.1/32  trust\n"))
+					 text_format("# unix_socket_permissions decides who can make local connections.\n"
+								 "local  all          all                trust\n"
+								 "host   all          all  127.0.0.1/32  %s\n"
+								 "local  replication  all                trust\n"
+								 "host   replication  all  127.0.0.1/32  %s\n", tcp_method, tcp_method)))
 		return MTM_EXIT_CONFIG;
 	return MTM_EXIT_OK;
 }
@@ -307,7 +324,7 @@ peers_array(const struct sandbox *sb)
 
 	for (int n = 2; n <= sb->nodes; n++)
 	{
-		const char *conninfo = sandbox_conninfo(sb, n, sb->database);
+		const char *conninfo = sandbox_link_conninfo(sb, n, sb->database);
 		char	   *quoted = text_alloc(strlen(conninfo) * 2 + 1);
 		char	   *p = quoted;
 
@@ -327,7 +344,7 @@ make_cluster(const struct creation *c)
 {
 	const struct sandbox *sb = &c->sb;
 	const char *create_database = text_format("CREATE DATABASE \"%s\"", sb->database);
-	const char *params[] = {sandbox_conninfo(sb, 1, sb->database), peers_array(sb), c->mode};
+	const char *params[] = {sandbox_link_conninfo(sb, 1, sb->database), peers_array(sb), c->mode};
 	enum mtm_exit rc = MTM_EXIT_OK;
 
 	for (int n = 1; n <= sb->nodes && rc == MTM_EXIT_OK; n++)
@@ -356,7 +373,7 @@ create_steps(const struct creation *c)
 	if (rc == MTM_EXIT_OK)
 	{
 		progress("creating %d database clusters in %s", sb->servers, sb->dir);
-		rc = run_initdb(sb);
+		rc = run_initdb(sb, c->password);
 	}
 	for (int n = 1; n <= sb->servers && rc == MTM_EXIT_OK; n++)
 		rc = write_settings(c, n);
@@ -381,7 +398,7 @@ create_steps(const struct creation *c)
 	if (rc == MTM_EXIT_OK && c->choices.all_databases)
 		rc = run_sql(sb, 1, sb->database, "mtm.replicate_all_databases()", "SELECT FROM mtm.replicate_all_databases()", 0, NULL);
 	if (rc == MTM_EXIT_OK && sb->proxy)
-		rc = sandbox_write_proxies(sb, c->per_connection, c->choices.all_databases, c->choices.standard);
+		rc = sandbox_write_proxies(sb, c->password, c->per_connection, c->choices.all_databases, c->choices.standard);
 	if (rc == MTM_EXIT_OK && sb->proxy)
 		rc = sandbox_start_proxies(sb, c->timeout_s);
 	return rc;
@@ -431,6 +448,19 @@ is_running_already(const struct sandbox *wanted)
 	return is_complete;
 }
 
+static enum mtm_exit
+choose_authentication(const struct invocation *inv, struct creation *c)
+{
+	const char *variable = getenv("MTM_SANDBOX_AUTH");
+	const char *method = option_text(inv, OPT_AUTH, variable != NULL && variable[0] != '\0' ? variable : "password");
+
+	c->sb.private = strcmp(method, "password") == 0;
+	if (!c->sb.private && strcmp(method, "trust") != 0)
+		return fail(MTM_EXIT_USAGE, "MTM_SANDBOX_AUTH \"%s\" is not one of: %s", method, option_defs[OPT_AUTH].choices);
+	c->password = c->sb.private ? make_password() : "";
+	return c->password != NULL ? MTM_EXIT_OK : fail(MTM_EXIT_INTERNAL, "could not get random bytes");
+}
+
 enum mtm_exit
 run_sandbox_create(const struct invocation *inv)
 {
@@ -478,7 +508,9 @@ run_sandbox_create(const struct invocation *inv)
 		return fail(MTM_EXIT_USAGE, "--http-port %d: the %d HTTP ports would overlap the servers' ports",
 					c.sb.http_port, c.sb.servers);
 	c.nsettings = option_values(inv, OPT_SET, &c.settings);
-	rc = check_database(c.sb.database);
+	rc = choose_authentication(inv, &c);
+	if (rc == MTM_EXIT_OK)
+		rc = check_database(c.sb.database);
 	for (int i = 0; i < c.nsettings && rc == MTM_EXIT_OK; i++)
 		rc = check_setting(c.settings[i]);
 	if (rc != MTM_EXIT_OK)

@@ -57,14 +57,15 @@ sandbox_write_marker(const struct sandbox *sb)
 
 	if (fd < 0)
 		return fail(MTM_EXIT_CONFIG, "could not create %s: %s", path, strerror(errno));
-	fchmod(fd, 0644);			/* "mtm sandbox uri" is for everybody, whatever the umask */
+	fchmod(fd, 0644);			/* the directory's mode decides who reads it, whatever the umask */
 	close(fd);
 	if (!file_append(path, text_format("# Made by \"mtm sandbox create\". \"mtm sandbox destroy\" "
 									   "removes this directory.\n"
 									   "version = %d\nnodes = %d\nreferee = %d\nport = %d\n"
-									   "database = %s\npgbin = %s\nproxy = %s\n",
+									   "database = %s\npgbin = %s\nproxy = %s\nprivate = %s\n",
 									   MARKER_VERSION, sb->nodes, sb->servers - sb->nodes, sb->port,
-									   sb->database, sb->pgbin, sb->proxy ? "yes" : "no")))
+									   sb->database, sb->pgbin, sb->proxy ? "yes" : "no",
+									   sb->private ? "yes" : "no")))
 		return MTM_EXIT_CONFIG;
 	return MTM_EXIT_OK;
 }
@@ -94,6 +95,8 @@ take_line(struct sandbox *sb, char *line, int *version)
 		sb->pgbin = text_copy(value);
 	else if (strcmp(line, "proxy") == 0)
 		sb->proxy = strcmp(value, "yes") == 0;
+	else if (strcmp(line, "private") == 0)
+		sb->private = strcmp(value, "yes") == 0;
 }
 
 enum mtm_exit
@@ -123,8 +126,12 @@ sandbox_open(const char *dir, struct sandbox *sb)
 	file = fopen(path, "r");
 	if (file == NULL)
 	{
-		if (errno != ENOENT)
-			return fail(MTM_EXIT_CONFIG, "could not read %s: %s", path, strerror(errno));
+		const int	error = errno;
+
+		if (error == EACCES && sb->owner != 0 && sandbox_check_owner(sb) != MTM_EXIT_OK)
+			return MTM_EXIT_CONFIG;
+		if (error != ENOENT)
+			return fail(MTM_EXIT_CONFIG, "could not read %s: %s", path, strerror(error));
 		fail(MTM_EXIT_REFUSED, "%s is not a sandbox: it has no file %s", dir, SANDBOX_MARKER);
 		hint("Only directories made by \"mtm sandbox create\" can be used.");
 		return MTM_EXIT_REFUSED;
@@ -205,12 +212,38 @@ sandbox_log(const struct sandbox *sb, int node)
 }
 
 const char *
+sandbox_password_file(const struct sandbox *sb)
+{
+	return text_format("%s/pgpass", sb->dir);
+}
+
+/* A string for a socket has the password file too, because mtm reuses its options for the other nodes. */
+const char *
+sandbox_port_conninfo(const struct sandbox *sb, const char *host, int port, const char *database)
+{
+	const char *conninfo = text_format("host=%s port=%d dbname=%s user=%s", conninfo_value(host), port,
+									   conninfo_value(database), SANDBOX_SUPERUSER);
+
+	return sb->private ? text_format("%s passfile=%s", conninfo, conninfo_value(sandbox_password_file(sb))) : conninfo;
+}
+
+static const char *
+server_conninfo(const struct sandbox *sb, const char *host, int node, const char *database)
+{
+	/* The referee has no database of its own. */
+	return sandbox_port_conninfo(sb, host, sb->port + node - 1, sandbox_is_referee(sb, node) ? "postgres" : database);
+}
+
+const char *
 sandbox_conninfo(const struct sandbox *sb, int node, const char *database)
 {
-	if (sandbox_is_referee(sb, node))
-		database = "postgres";	/* it has none of its own */
-	return text_format("host=127.0.0.1 port=%d dbname=%s user=%s",
-					   sb->port + node - 1, conninfo_value(database), SANDBOX_SUPERUSER);
+	return server_conninfo(sb, sb->private ? sb->dir : SANDBOX_HOST, node, database);
+}
+
+const char *
+sandbox_link_conninfo(const struct sandbox *sb, int node, const char *database)
+{
+	return server_conninfo(sb, SANDBOX_HOST, node, database);
 }
 
 node_set

@@ -5,6 +5,7 @@
  *
  * Layout of the directory
  *	 sandbox.conf			what the sandbox is; its presence marks the directory
+ *	 pgpass					the superuser's password, unless every user is trusted
  *	 nodeN/					data directory of node N
  *	 nodeN.log				what initdb, pg_ctl and the server of node N said
  *	 referee/, referee.log	the same of the referee, if there is one
@@ -15,6 +16,10 @@
  * The directory and all in it belong to the user that the servers run as.
  * Run as root, a command does its work as that user: root itself only makes
  * and removes the directory.
+ *
+ * A superuser can run programs as that user, so by default nobody else may
+ * log in.  The directory is closed to others, which protects the sockets and
+ * the logs, and TCP connections need a password.
  *
  *-------------------------------------------------------------------------
  */
@@ -32,6 +37,7 @@
 #define SANDBOX_MARKER "sandbox.conf"
 #define SANDBOX_PGBIN_FILE "%s/pgbin-%d"
 #define SANDBOX_SUPERUSER "postgres"
+#define SANDBOX_HOST "127.0.0.1"
 
 struct sandbox
 {
@@ -44,6 +50,7 @@ struct sandbox
 	const char *database;
 	const char *pgbin;
 	bool		proxy;			/* with HAProxy and PgBouncer */
+	bool		private;		/* false: it trusts every user of the machine */
 };
 
 /* sandbox.c */
@@ -63,7 +70,13 @@ extern const char *sandbox_server_word(const struct sandbox *sb, int server);
 extern bool sandbox_is_referee(const struct sandbox *sb, int server);
 extern const char *sandbox_data_dir(const struct sandbox *sb, int node);
 extern const char *sandbox_log(const struct sandbox *sb, int node);
+extern const char *sandbox_password_file(const struct sandbox *sb);
+/* For clients.  A private sandbox is reached through its sockets, so that roles need no password. */
 extern const char *sandbox_conninfo(const struct sandbox *sb, int node, const char *database);
+/* For the links between servers, whose addresses also go into the configuration of proxies */
+extern const char *sandbox_link_conninfo(const struct sandbox *sb, int node, const char *database);
+/* As the superuser, to any port of the sandbox */
+extern const char *sandbox_port_conninfo(const struct sandbox *sb, const char *host, int port, const char *database);
 
 /*
  * Servers as a set: bit N is node N, the referee has the bit after the last

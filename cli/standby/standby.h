@@ -208,8 +208,6 @@ extern const char *sql_literal(const struct primary *p, const char *text);
 extern const char *sql_name(const struct primary *p, const char *text);
 
 /* ---- standby_grant.c: what the standby needs on the primary ---- */
-/* A new one, of letters and digits; NULL: no random bytes */
-extern const char *make_password(void);
 
 struct granted
 {

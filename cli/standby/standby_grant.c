@@ -10,7 +10,6 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 
 #include "../base/clock.h"
 #include "../base/files.h"
@@ -20,30 +19,11 @@
 #include "../server/connection.h"
 #include "../server/server_sql.h"
 
-#define PASSWORD_BYTES 32
 #define SMALLEST_KEEP_MB 64
 #define SENDER_END_MS 3000
 #define ROLE_MS 60000				/* a commit of the cluster, whose nodes may be busy */
 
 /* ---- role ---- */
-
-/* Random, of characters that a password file and a conninfo take as they are */
-const char *
-make_password(void)
-{
-	static const char digits[] = "0123456789abcdef";
-	unsigned char bytes[PASSWORD_BYTES];
-	char	   *password = text_alloc(2 * PASSWORD_BYTES + 1);
-
-	if (getrandom(bytes, sizeof(bytes), 0) != sizeof(bytes))
-		return NULL;
-	for (int i = 0; i < PASSWORD_BYTES; i++)
-	{
-		password[2 * i] = digits[bytes[i] >> 4];
-		password[2 * i + 1] = digits[bytes[i] & 15];
-	}
-	return password;
-}
 
 /*
  * The server gets the verifier only, and is told not to log the statement:

@@ -21,6 +21,9 @@ CONSISTENCY = os.environ.get("CONSISTENCY") or "standard"
 NODES = (1, 2, 3)
 SETTINGS = ["fsync=off", "jit=off", "max_connections=100", "log_connections=on", "timezone=UTC"]
 
+# The applications connect by TCP, without passwords.
+os.environ["MTM_SANDBOX_AUTH"] = "trust"
+
 # Offsets from the first port of a sandbox
 ROUTES = {"writer": 7, "any": 6, "spread": 6, "pooled": 9}
 

@@ -87,6 +87,7 @@ $c->destroy;
 # The sandbox of the README's first screen, as it is typed
 my ($first) = slurp('README.md') =~ /^```\n(mtm sandbox create.*?)^```/ms or die 'README.md creates no sandbox';
 my ($dir, $port) = (short_tempdir() . '/first', free_ports(6));
+delete $ENV{MTM_SANDBOX_AUTH};
 $first =~ s{/tmp/first}{$dir}g;
 $first =~ s/--standard/--standard --port $port/;
 local $ENV{PATH} = join ':', dirname($ENV{MTM} // "$FindBin::Bin/../../cli/mtm"), dirname(pg_program('psql')), $ENV{PATH};

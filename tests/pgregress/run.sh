@@ -159,7 +159,7 @@ run_cluster()
 {
 	local module writer uris
 
-	"$mtm" sandbox create "$dir/c" --quiet --port "$port" "$@" "${settings[@]/#/--set=}"
+	"$mtm" sandbox create "$dir/c" --auth trust --quiet --port "$port" "$@" "${settings[@]/#/--set=}"
 	mapfile -t uris < <("$mtm" sandbox uri "$dir/c" | sed "s/dbname=home/dbname=$database/")
 	writer=$(writer_port)
 	for module in "${modules[@]}"; do

@@ -56,7 +56,7 @@ gcc -O2 -Wall -shared -fPIC -I"$(pg_config --includedir)" -o "$dir/spread.so" "$
 
 free_port "${MTM_TEST_PORT:-7960}" 3
 # without fences around rows, as in ../isolation/run.pl
-"$mtm" sandbox create "$dir/c" --quiet --port "$port" --database isolation_regression \
+"$mtm" sandbox create "$dir/c" --auth trust --quiet --port "$port" --database isolation_regression \
 	--set fsync=off --set lc_messages=C --set timezone=PST8PDT --set multimaster.commit_wait=all \
 	--set multimaster.heartbeat_recv_timeout=20s --set autovacuum_naptime=1d --set max_prepared_transactions=16 \
 	--set multimaster.row_fence_timeout=0 "${settings[@]}"

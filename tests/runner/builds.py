@@ -119,6 +119,8 @@ def prepare(jobs: list[Job], cleanup: contextlib.ExitStack) -> dict[tuple[str, .
             raise SystemExit(1)
         environment["PATH"] = f"{python.stdout.strip()}:{environment['PATH']}"
 
+    # Most tests connect by TCP, as many roles.  cli/13_private_sandbox.t has the default.
+    environment["MTM_SANDBOX_AUTH"] = "trust"
     data = environment["MTM_TEST_DIR"] = os.path.abspath(environment.get("MTM_TEST_DIR") or data_directory())
     if not os.path.isdir(data):
         raise SystemExit(f"MTM_TEST_DIR names {data}, which is not a directory")

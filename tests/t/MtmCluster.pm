@@ -184,6 +184,7 @@ sub new
 	{
 		my $pgbin = dirname(pg_program('postgres'));
 		local $ENV{PGBIN} = programs_for_initdb($dir);
+		local $ENV{MTM_SANDBOX_AUTH} = 'trust';
 		_mtm('sandbox', 'create', $self->{dir}, '--quiet', '--timeout', $TIMEOUT, '--nodes', $nodes + $further, '--port', $self->{port},
 			($options{mode} ? ('--mode', $options{mode}) : ()), '--database', $home, ($standard ? '--standard' : ()), ($referee ? '--referee' : ()),
 			($self->{http} ? ('--http-port', $self->{http}) : ()), ($options{proxy} ? '--proxy' : ()),
