@@ -132,6 +132,18 @@ SQL
 	},
 };
 
+# With SQL objects before 1.4, the merge computes a row's key as those releases did.
+push @cases, {
+	name => 'a key of two columns',
+	all_up => sub { $_[0]->query(1, 'CREATE TABLE pair (a int, b text, node int, PRIMARY KEY (a, b))') },
+	first => sub { $_[0]->query(1, "INSERT INTO pair VALUES (1, 'x', 1), (1, 'y', 1), (2, 'x', 1)") },
+	second => sub { $_[0]->query(2, "INSERT INTO pair VALUES (1, 'x', 2)") },
+	started => sub {
+		$_[0]->everywhere_is('TABLE pair ORDER BY a, b', "1|x|2\n1|y|1\n2|x|1",
+			"$from: the later insert wins, and only its own key");
+	},
+};
+
 # Before 1.4, rows had other keys in the table of versions.
 push @cases, {
 	name => 'the keys of row versions',

@@ -7,8 +7,6 @@ use FindBin;
 use lib "$FindBin::Bin/..";
 
 use MtmCluster;
-use MtmServer;
-use MtmSession;
 use Test::More;
 
 my $c = MtmCluster->new(nodes => 2, mode => 'eventual');
@@ -142,24 +140,5 @@ $one->query($_) for 'CREATE TABLE parted (id int, n int NOT NULL) PARTITION BY R
 	'CREATE TABLE part PARTITION OF parted (PRIMARY KEY (id)) FOR VALUES FROM (0) TO (10)';
 like(($c->try(1, "SELECT mtm.set_delta_column('$_', 'n')"))[1], qr/^0A000: .*partition key/s, "$_: a sum could belong elsewhere")
 	for 'parted', 'part';
-
-# ---- with SQL objects older than 1.4, keys are remembered as those releases did it ----
-
-my @servers = map { MtmServer->new(conf => [ "shared_preload_libraries = 'multimaster'", 'fsync = off', 'multimaster.max_apply_delay = 10min' ]) } 1, 2;
-my @uris = map { $_->uri } @servers;
-($one, $two) = map { MtmSession->new($_) } @uris;
-$_->query("CREATE EXTENSION multimaster VERSION '1.3'") for $one, $two;
-$one->query($_) for 'CREATE TABLE t (a int, b text, node int, PRIMARY KEY (a, b))', "SELECT mtm.create_cluster('one', '$uris[0]')";
-$two->query("SELECT mtm.join_cluster('$uris[0]', 'two', '$uris[1]')");
-$one->query("BEGIN; INSERT INTO t VALUES (1, 'x', 1), (1, 'y', 1), (2, 'x', 1)");
-$two->query("BEGIN; INSERT INTO t VALUES (1, 'x', 2)");
-$_->query('COMMIT') for $one, $two;
-for ([ $one, 2, $two ], [ $two, 1, $one ])
-{
-	my ($here, $node, $there) = @$_;
-	my $position = $there->query('SELECT mtm.journal_position()');
-	$here->query("SELECT mtm.wait_for_node($node, $position, '$TIMEOUT s')") eq 't' or die "what node $node wrote is not merged";
-}
-both_are("SELECT string_agg(t::text, ' ' ORDER BY a, b) FROM t", '(1,x,2) (1,y,1) (2,x,1)', 'version 1.3: the later insert wins, and only its own key');
 
 done_testing;
