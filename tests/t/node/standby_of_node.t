@@ -68,9 +68,17 @@ is(psql_ok($there, "SELECT mtm.wait_for(1000000000, '100 ms')"), 'f', 'a token o
 
 MtmCluster::load_is_fine($c->load('bank', seconds => load_seconds(0.3)), 'a load');
 $c->sync;
-my $last = $c->script(2, "INSERT INTO t VALUES (1000, 'last');\nSELECT mtm.last_commit();");
-is(psql_ok($there, "SELECT mtm.wait_for($last, '$TIMEOUT s')"), 't', 'it keeps up with a load');
-is(psql_ok($there, 'SELECT mtm.applied_index()'), $last, 'and stands exactly where the last transaction was');
+
+# The nodes add log entries of their own after a load, and the standby passes those too.  So wait for a quiet moment.
+my ($last, $arrived, $position);
+poll_until(sub {
+	$last = $c->script(2, "INSERT INTO t SELECT min(id) - 1, 'last' FROM t;\nSELECT mtm.last_commit();");
+	$arrived = psql_ok($there, "SELECT mtm.wait_for($last, '$TIMEOUT s')");
+	$position = psql_ok($there, 'SELECT mtm.applied_index()');
+	return $c->query(2, 'SELECT mtm.applied_index()') == $last;
+});
+is($arrived, 't', 'it keeps up with a load');
+is($position, $last, 'and stands exactly where the last transaction was');
 is(psql_ok($there, "SELECT md5(string_agg(t::text, ',' ORDER BY id)) FROM t"),
 	$c->query(2, "SELECT md5(string_agg(t::text, ',' ORDER BY id)) FROM t"), 'with the node\'s rows');
 like(mtm_ok('verify', 'standby', 'verify', '--dir', $dir), qr/cluster +ok +node 2 has applied Raft log index \d+, .* up to \d+/,
