@@ -45,6 +45,7 @@ is(($c->command('config', 'set', 'fsync=on', '-d', $c->uri(2)))[0], 0, '... but 
 
 # ---- the referee's password
 
+$c->end_absence;
 my $referee = MtmServer->new(conf => ["shared_preload_libraries = 'referee'"]);
 my $admin = MtmSession->new($referee->uri);
 $admin->query("CREATE ROLE link SUPERUSER LOGIN PASSWORD 'Sesame'");
